@@ -1,5 +1,6 @@
 //! Reports the first packet forwarded for a group in a new epoch, which ends the failover timeline.
 
+use runtime::Clock;
 use types::{Epoch, GroupFences, GroupId, Instant, PerGroup};
 
 use crate::model::event::Event;
@@ -27,7 +28,7 @@ impl FirstPacketTracker {
         &mut self,
         gates: &GroupFences,
         shared: &SharedState,
-        now: Instant,
+        clock: &Clock,
     ) {
         let Some(fast_path) = shared.fast_path() else {
             return;
@@ -39,6 +40,8 @@ impl FirstPacketTracker {
             {
                 self.seen_in_fast_path[group] = Some(epoch);
                 if shared.claim_first_packet(group, epoch) {
+                    // Read the clock after the age. An earlier reading would date the packet before the takeover.
+                    let now = clock.now();
                     let at =
                         Instant::from_nanos(now.as_nanos().saturating_sub(saturating_nanos(ago)));
                     self.unreported[group] = Some((epoch, Some(at)));

@@ -109,7 +109,7 @@ impl Worker {
         let now = self.refresh_context();
         self.io
             .first_forwarded
-            .poll_fast_path(&self.epoch_gates, &self.io.shared, now);
+            .poll_fast_path(&self.epoch_gates, &self.io.shared, &self.clock);
         let mut busy = self.process_commands();
         let before = self.shard.queued_first_packets();
         let mut frames = self.process_hand_overs();

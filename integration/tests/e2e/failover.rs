@@ -97,7 +97,9 @@ fn wait_for_takeover_in_history(pair: &Pair, side: Side, taker: Side) -> Result<
         let last = last.unwrap_or_default();
         ensure!(last.get("name") == Some(&taker.name().into()), "{reply}");
         let phase = |name| last.pointer(&format!("/takeover/{name}"))?.as_u64();
-        Ok(phase("decided_us") < phase("first_packet_us") && phase("sessions") > Some(0))
+        ensure!(phase("decided_us") < phase("first_packet_us"), "{last}");
+        ensure!(phase("sessions") > Some(0), "{last}");
+        Ok(true)
     })
 }
 
