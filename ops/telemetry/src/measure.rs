@@ -54,10 +54,9 @@ impl SeriesValue {
                 counts: vec![0; COUNT_BUCKET_BOUNDS.len() + 1],
                 sum: 0.0,
             }),
-            (
-                InstrumentType::Counter | InstrumentType::UpDownCounter | InstrumentType::Gauge,
-                _,
-            ) => Self::Number(0.0),
+            (InstrumentType::Counter | InstrumentType::UpDown | InstrumentType::Gauge, _) => {
+                Self::Number(0.0)
+            }
         }
     }
 

@@ -25,7 +25,7 @@ pub enum InstrumentType {
     /// A monotonic sum.
     Counter,
     /// A sum that can also decrease.
-    UpDownCounter,
+    UpDown,
     /// A value that is not additive across series.
     Gauge,
     /// A distribution of values in buckets.
@@ -173,7 +173,7 @@ impl Instrument {
             },
             instrument_type: match metric.info.kind {
                 MetricKind::Counter => InstrumentType::Counter,
-                MetricKind::Gauge if is_amount => InstrumentType::UpDownCounter,
+                MetricKind::Gauge if is_amount => InstrumentType::UpDown,
                 MetricKind::Gauge => InstrumentType::Gauge,
             },
             divisor,

@@ -244,7 +244,7 @@ fn to_metric_data(
         InstrumentType::Gauge => metrics::metric::Data::Gauge(metrics::Gauge {
             data_points: numbers,
         }),
-        InstrumentType::Counter | InstrumentType::UpDownCounter => {
+        InstrumentType::Counter | InstrumentType::UpDown => {
             metrics::metric::Data::Sum(metrics::Sum {
                 data_points: numbers,
                 aggregation_temporality,

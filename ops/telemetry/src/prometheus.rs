@@ -17,7 +17,7 @@ pub fn exposition(resource: &Resource, values: &[MetricValue], measures: &[Measu
         let name = instrument.prometheus_name();
         let kind = match instrument.instrument_type {
             InstrumentType::Counter => "counter",
-            InstrumentType::UpDownCounter | InstrumentType::Gauge => "gauge",
+            InstrumentType::UpDown | InstrumentType::Gauge => "gauge",
             InstrumentType::Histogram => "histogram",
         };
         let _infallible = write!(text, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
