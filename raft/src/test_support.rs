@@ -22,6 +22,6 @@ pub use crate::store::{Headroom, KvStore, StoreChange, StoreKey, quarantined_con
 pub use crate::mutants::{Mutant, enable_mutant};
 
 /// Whether both Raft groups of the member `cluster` are in quiet (idle) mode.
-pub fn are_groups_idle(cluster: &crate::Cluster) -> bool {
+pub fn are_groups_idle(cluster: &crate::cluster::Cluster) -> bool {
     cluster.control.local.quiet_mode.is_idle()
 }
