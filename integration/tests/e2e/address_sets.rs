@@ -69,12 +69,8 @@ fn a_block_list_survives_bad_downloads_takeover_and_restart(sandbox: &Sandbox) -
     })?;
     check_new_entry_ends_session(&pair, &servers)?;
 
-    let all = [
-        LISTED_ADDRESS_1,
-        LISTED_ADDRESS_2,
-        AD_HOST_ADDRESS,
-        NEW_AD_HOST_ADDRESS,
-    ];
+    let rest = [LISTED_ADDRESS_2, AD_HOST_ADDRESS, NEW_AD_HOST_ADDRESS];
+    let all = [[LISTED_ADDRESS_1].as_slice(), &rest].concat();
     servers.serve_list("<html>Try again later</html>\n");
     wait_for_fetch_alarm(&pair, active, "HTML")?;
     servers.set_list_response("200 OK\r\nContent-Length: 70000000\r\n\r\n");
@@ -94,7 +90,6 @@ fn a_block_list_survives_bad_downloads_takeover_and_restart(sandbox: &Sandbox) -
     pair.wait_until_active(standby)?;
     expect_blocked(&pair, &all)?;
     servers.serve_list(&format!("{LISTED_ADDRESS_2}\n"));
-    let rest = [LISTED_ADDRESS_2, AD_HOST_ADDRESS, NEW_AD_HOST_ADDRESS];
     wait::until("the shorter list", || {
         expect_blocked(&pair, &rest).map(Some)
     })?;

@@ -131,10 +131,8 @@ fn collect_exit_codes(pair: &mut Pair) -> Result<Vec<(&'static str, Option<i32>)
     };
     let local = |words: &[&str]| pair.cli_command(words).output().map(|it| it.status.code());
     let (a, b) = (Side::A, Side::B);
-    let (first, second) = (
-        pair.config_with_tenant("first")?,
-        pair.config_with_tenant("second")?,
-    );
+    let first = pair.config_with_tenant("first")?;
+    let second = pair.config_with_tenant("second")?;
     let mut codes = vec![
         ("help", local(&["--help"])?),
         ("unknown command", local(&["nonsense"])?),
@@ -160,10 +158,8 @@ fn collect_exit_codes(pair: &mut Pair) -> Result<Vec<(&'static str, Option<i32>)
             pair.commit_with(a, &second, &["--base", "1"])?.exit_code,
         ),
     ];
-    codes.push((
-        "node after SIGTERM",
-        pair.terminate(Member::Node(b))?.code(),
-    ));
+    let terminated = pair.terminate(Member::Node(b))?;
+    codes.push(("node after SIGTERM", terminated.code()));
     pair.wait_for_verdict(a, "no-quorum")?;
     codes.extend([
         ("stopped node", ask(pair, b, "show ha")?),

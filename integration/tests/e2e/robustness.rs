@@ -120,7 +120,7 @@ fn damaged_store_is_reported_quarantined_and_rebuilt_from_peers(sandbox: &Sandbo
     /// The kinds of damage, each as description, file name suffix and function.
     const DAMAGE_CASES: [(&str, &str, Damage); 4] = [
         ("flipped data", SLED_DATA_FILE, |bytes| {
-            flip_some_bytes(bytes)
+            flip_some_bytes(bytes);
         }),
         ("data without its tail", SLED_DATA_FILE, |bytes| {
             bytes.truncate(3_000);
