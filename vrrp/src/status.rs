@@ -350,7 +350,7 @@ pub struct MemberStateChange {
     pub from: StateName,
     /// The new state.
     pub to: StateName,
-    /// The [label](vrrp_machine::Cause::label) of the cause of the group's transition, or `link` if only this virtual
+    /// The [label](vrrp_machine::TransitionCause::label) of the cause of the group's transition, or `link` if only this virtual
     /// router changed.
     pub cause: &'static str,
 }

@@ -1,4 +1,4 @@
-//! Makes room for a new session when a limit is reached. [`session::TableFull::find_victim`] chooses what to evict.
+//! Makes room for a new session when a limit is reached. [`session::SessionTable::find_victim`] chooses what to evict.
 
 use session::Shortage;
 use session::table::InitiatorSide;

@@ -20,7 +20,7 @@ const SOFT_CAPACITY: usize = 16_384;
 pub(crate) const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The key of a first-packet queue: the tenant (`None` is the global one), and whether the sender is a
-/// [heavy](session::Table::is_heavy) host. Heavy hosts have a separate queue, so that a flood does not delay the other
+/// [heavy](session::SessionTable::is_heavy_host) host. Heavy hosts have a separate queue, so that a flood does not delay the other
 /// hosts of its tenant.
 type QueueKey = (Option<Name>, bool);
 

@@ -120,14 +120,14 @@ impl<T> LeaseStore<T> {
         self.disk_waiters.len() + self.peer_waiters.len()
     }
 
-    /// Requests a write of all changes made so far. [`Store::poll_disk`] returns `waiter` after it, even if it fails.
+    /// Requests a write of all changes made so far. [`LeaseStore::poll_disk`] returns `waiter` after it, even if it fails.
     pub(crate) fn save(&mut self, waiter: Option<T>) {
         self.disk_waiters.next.extend(waiter);
         self.is_save_requested = true;
     }
 
-    /// Requests that all changes be sent to the synchronized peer; [`Store::finish_exchange`] then returns `waiter`.
-    /// Without such a peer, acts as [`Store::save`].
+    /// Requests that all changes be sent to the synchronized peer; [`LeaseStore::finish_exchange`] then returns `waiter`.
+    /// Without such a peer, acts as [`LeaseStore::save`].
     pub(crate) fn commit(&mut self, waiter: Option<T>) {
         if self.table.is_synchronized {
             self.peer_waiters.next.extend(waiter);
@@ -137,7 +137,7 @@ impl<T> LeaseStore<T> {
         }
     }
 
-    /// Requests that the synchronized peer assign an address of its share to a host. [`Store::finish_exchange`] returns
+    /// Requests that the synchronized peer assign an address of its share to a host. [`LeaseStore::finish_exchange`] returns
     /// `waiter` after the reply.
     pub(crate) fn claim_from_peer(&mut self, claim: (Ipv4Addr, Host), waiter: T) {
         self.claims.push(claim);
@@ -175,7 +175,7 @@ impl<T> LeaseStore<T> {
         take(&mut self.peer_waiters.current)
     }
 
-    /// Waits for the running read or write, whose result goes to [`Store::poll_disk`]. Cancel safe.
+    /// Waits for the running read or write, whose result goes to [`LeaseStore::poll_disk`]. Cancel safe.
     pub(crate) async fn disk_result(&mut self) -> Option<DiskResult> {
         let joined = self.disk_task.join_next().await?;
         Some(joined.unwrap_or_else(|error| DiskResult::Written(Err(error.into()))))

@@ -118,7 +118,7 @@ pub(super) fn missing_address_error(address: SocketAddr) -> Option<String> {
         .then(|| format!("cannot listen on {address}: {error}"))
 }
 
-/// The listeners of [`super::Settings::also_listen`]; `None` where binding failed.
+/// The listeners of [`super::WebSettings::also_listen`]; `None` where binding failed.
 #[derive(Default)]
 struct ExtraListeners(BTreeMap<SocketAddr, Option<TcpListener>>);
 

@@ -159,7 +159,7 @@ pub(super) fn is_live(body: &[u8]) -> bool {
     read_rank(&mut reader).is_some() && reader.read_u8() == Some(TAG_LIVE)
 }
 
-/// Decodes a `body` that [`write()`] produced for session `id`. Returns `None` if it is malformed.
+/// Decodes a `body` that [`write_change`] produced for session `id`. Returns `None` if it is malformed.
 pub(super) fn decode_change(
     id: SessionId,
     body: &[u8],
