@@ -78,7 +78,7 @@ fn assert_last_table_rows(page: &str, rows: &str) {
     } else {
         assert!(
             found == rows,
-            "{page} is outdated: write it anew with TANDEM_UPDATE_MANUAL=1"
+            "{page} is outdated: regenerate it with TANDEM_UPDATE_MANUAL=1"
         );
     }
 }

@@ -211,7 +211,7 @@ fn sender_of_a_request_is_learned_only_if_on_link() {
         lab.handle_at_ms(0, received_event(7, MAC_A, MessageKind::Request)),
         [learned_action(7, MAC_A)]
     );
-    for stranger in [
+    for sender in [
         "203.0.113.9",
         "2001:db8:ffff::1",
         "0.0.0.0",
@@ -221,11 +221,11 @@ fn sender_of_a_request_is_learned_only_if_on_link() {
     ] {
         let event = Event::Received {
             interface: LAN,
-            ip: stranger.parse().unwrap(),
+            ip: sender.parse().unwrap(),
             mac: MAC_B,
             kind: MessageKind::Request,
         };
-        assert_eq!(lab.handle_at_ms(1, event), [], "{stranger}");
+        assert_eq!(lab.handle_at_ms(1, event), [], "{sender}");
     }
     let link_local: IpAddr = "fe80::7".parse().unwrap();
     let event = Event::Received {

@@ -21,8 +21,7 @@ pub struct BeyondLastSeed {
 }
 
 impl SeedRange {
-    /// `count` seeds, `first` being the first. A range that began anew at zero would be one that nobody
-    /// asked for, so it is none.
+    /// Returns `count` seeds from `first` on, or an error if the range would exceed `u64::MAX`.
     pub const fn starting_at(first: u64, count: u64) -> Result<Self, BeyondLastSeed> {
         if u64::MAX - first < count.saturating_sub(1) {
             return Err(BeyondLastSeed { first, count });

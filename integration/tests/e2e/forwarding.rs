@@ -261,7 +261,7 @@ fn kernel_neither_forwards_nor_replies_while_the_process_is_stopped(
     let icmp_message = icmp.receive();
     ensure!(
         icmp_message.is_none(),
-        "somebody answered: {icmp_message:?}"
+        "unexpected ICMP reply: {icmp_message:?}"
     );
     server.set_read_timeout(Some(Duration::from_millis(10)))?;
     let read = server.read(&mut [0; 16]).err().map(|error| error.kind());

@@ -48,7 +48,7 @@ fn websocket_client_recovers_after_one_node_fails_and_restarts_after_both(
         .and_then(|error| error.downcast::<Ended>().ok());
     ensure!(
         matches!(refusal, Some(Ended::Refused(_))),
-        "a stranger has got {refusal:?}"
+        "an unauthenticated client received {refusal:?}"
     );
 
     let client = || Client::new(&url, &key, wanted.clone(), tls.clone());

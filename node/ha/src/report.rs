@@ -143,11 +143,11 @@ mod tests {
         };
         assert_eq!(later.matches(&table, Some(1)), Some(true));
         assert_eq!(later.matches(&other, Some(1)), Some(false));
-        let anew = CommittedTable {
+        let restarted = CommittedTable {
             generation: 3,
             ..later
         };
-        assert_eq!(anew.matches(&other, Some(1)), None);
+        assert_eq!(restarted.matches(&other, Some(1)), None);
         let unknown = CommittedTable::default();
         assert_eq!(unknown.matches(&unknown, None), None);
     }
