@@ -43,7 +43,7 @@ pub struct SessionConfig {
     pub seed: u64,
 }
 
-/// An input to a session.
+/// An input to a BFD session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Event {
     /// A valid control packet from the remote system.
@@ -54,7 +54,7 @@ pub enum Event {
     Disable,
 }
 
-/// An output of a session, for the caller to perform.
+/// An output of a BFD session, for the caller to perform.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Action {
     /// Send this control packet to the remote system.
@@ -86,8 +86,7 @@ struct RemoteParameters {
 }
 
 impl RemoteParameters {
-    /// The remote system's parameters before any packet is received (RFC 5880 §6.8.1), which assume only that it
-    /// accepts packets.
+    /// The remote parameters before any packet arrives (RFC 5880 §6.8.1), which assume only that it accepts packets.
     const UNKNOWN: Self = Self {
         discriminator: None,
         state: State::Down,
@@ -98,7 +97,7 @@ impl RemoteParameters {
     };
 }
 
-/// The operational state of a session.
+/// The operational state of a BFD session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Status {
     /// The local state.
@@ -123,11 +122,10 @@ pub struct Session {
     /// Whether a Poll Sequence is in progress: the local timers have changed, and no Final has arrived yet.
     is_polling: bool,
     last_sent_at: Option<Instant>,
-    /// When the next periodic packet is due.
     next_send_at: Instant,
     /// When the detection time expires; `None` while no packet is expected.
     detection_deadline: Option<Instant>,
-    jitter_rng_state: u64,
+    rng_state: u64,
     missed_packets: u64,
 }
 
@@ -143,7 +141,7 @@ impl Session {
             last_sent_at: None,
             next_send_at: now,
             detection_deadline: None,
-            jitter_rng_state: config.seed,
+            rng_state: config.seed,
             missed_packets: 0,
         }
     }
@@ -180,10 +178,8 @@ impl Session {
         match event {
             Event::Received(control) => self.on_control(control, now),
             Event::Tick => self.tick(now),
+            Event::Disable if self.state == State::AdminDown => Vec::new(),
             Event::Disable => {
-                if self.state == State::AdminDown {
-                    return Vec::new();
-                }
                 self.detection_deadline = None;
                 self.enter_state(State::AdminDown, Diagnostic::AdministrativelyDown, now)
             }
@@ -268,19 +264,14 @@ impl Session {
     fn tick(&mut self, now: Instant) -> Vec<Action> {
         let mut actions = Vec::new();
         if self.detection_deadline.is_some_and(|at| at <= now) {
-            // RFC 5880 §6.8.1 and §6.8.4: after the detection time, the remote system may return with another
-            // discriminator.
+            // RFC 5880 §6.8.1 and §6.8.4: after a timeout, the remote system may return with another discriminator.
             if self.state == State::Up {
                 self.missed_packets += u64::from(self.remote.detect_mult);
             }
             self.detection_deadline = None;
             self.remote = RemoteParameters::UNKNOWN;
-            match self.state {
-                State::Init | State::Up => {
-                    let why = Diagnostic::DetectionTimeExpired;
-                    actions.extend(self.enter_state(State::Down, why, now));
-                }
-                State::AdminDown | State::Down => {}
+            if matches!(self.state, State::Init | State::Up) {
+                actions = self.enter_state(State::Down, Diagnostic::DetectionTimeExpired, now);
             }
         }
         if self.tx_interval().is_some() && self.next_send_at <= now {
@@ -308,12 +299,8 @@ impl Session {
     fn send(&mut self, now: Instant) -> Action {
         self.last_sent_at = Some(now);
         let interval = self.tx_interval().unwrap_or(SLOW_TX_INTERVAL);
-        self.next_send_at = now
-            + apply_jitter(
-                interval,
-                self.config.detect_mult,
-                &mut self.jitter_rng_state,
-            );
+        let jittered = apply_jitter(interval, self.config.detect_mult, &mut self.rng_state);
+        self.next_send_at = now + jittered;
         Action::Send(self.control_packet())
     }
 

@@ -1,5 +1,4 @@
-//! Computes the difference between two tables from their node checksums. The encoding stores each
-//! path once.
+//! Computes the difference between two tables from their node checksums. The encoding stores each path once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,7 +42,7 @@ impl Fib {
     /// returns whether that is all of them. `rotation` selects where the comparison starts, so that flapping routes
     /// cannot starve others.
     pub fn delta_to(&self, wanted: &Self, limit: usize, rotation: u8) -> (Delta, bool) {
-        let mut writer = DeltaBuilder {
+        let mut builder = DeltaBuilder {
             delta: Delta::default(),
             path_indexes: BTreeMap::new(),
             remaining_budget: limit,
@@ -56,8 +55,8 @@ impl Fib {
             .skip(usize::from(rotation % 2))
             .take(2);
         let is_complete = roots
-            .all(|((known, wanted), node_path)| writer.diff_subtrees(node_path, known, wanted));
-        (writer.delta, is_complete)
+            .all(|((known, wanted), node_path)| builder.diff_subtrees(node_path, known, wanted));
+        (builder.delta, is_complete)
     }
 
     /// Applies the changes in `delta`.
@@ -91,8 +90,7 @@ struct DeltaBuilder<'a> {
 }
 
 impl<'a> DeltaBuilder<'a> {
-    /// Appends the route changes that turn the subtree `known` into `wanted`. Returns `false` if the delta's size limit
-    /// was reached.
+    /// Appends the route changes that turn the subtree `known` into `wanted`. `false` at the delta's size limit.
     fn diff_subtrees(&mut self, node_path: NodePath, known: &Node, wanted: &'a Node) -> bool {
         if known.checksum == wanted.checksum {
             return true;

@@ -1,8 +1,7 @@
 //! The forwarding information base: longest-prefix match for IPv4 and IPv6.
 //!
-//! A [`Fib`] is a tree bitmap whose clones share nodes. A lock-free snapshot costs one pointer, and
-//! an update copies only the nodes on its path. Each node has a checksum of its routes, so
-//! computing a [`Delta`] skips equal subtrees.
+//! A [`Fib`] is a tree bitmap whose clones share nodes. A lock-free snapshot costs one pointer, and an update copies
+//! only the nodes on its path. Each node has a checksum of its routes, so computing a [`Delta`] skips equal subtrees.
 
 mod delta;
 mod node;

@@ -12,7 +12,6 @@ use crate::sparse::SparseArray;
 pub(crate) struct Node {
     /// The routes whose prefix ends in this node's address byte, indexed by the prefix bits within that byte.
     pub(crate) routes: SparseArray<Arc<Path>, 8>,
-    /// The child nodes, by byte value.
     pub(crate) children: SparseArray<Arc<Self>, 4>,
     /// The wrapping sum of the fingerprints of all routes in this subtree.
     pub(crate) checksum: u64,

@@ -248,8 +248,7 @@ pub(crate) fn hash_address(address: IpAddr) -> u64 {
     }
 }
 
-/// Combines `next` into the hash `sum`. The operation is not commutative, so that swapped or equal inputs do not
-/// collide.
+/// Combines `next` into the hash `sum`. It is not commutative, so that swapped or equal inputs do not collide.
 pub(crate) const fn hash_combine(sum: u64, next: u64) -> u64 {
     splitmix64(sum.rotate_left(23).wrapping_mul(0xd6e8_feb8_6659_fd93) ^ next)
 }

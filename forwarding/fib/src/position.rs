@@ -15,7 +15,6 @@ pub(crate) struct NodePath {
 }
 
 impl NodePath {
-    /// The paths of the IPv4 root and the IPv6 root.
     pub(crate) const ROOTS: [Self; 2] = [Self::root(false), Self::root(true)];
 
     const fn root(is_v6: bool) -> Self {

@@ -56,8 +56,7 @@ impl Fib {
         Some(Route::of(destination, longest))
     }
 
-    /// The path of the most specific route for `destination` in the union of this table and `other`. Forwarding needs
-    /// no prefix.
+    /// The path of the most specific route for `destination` in the union of this table and `other`.
     #[inline]
     pub fn path_in_union<'a>(&'a self, other: &'a Self, destination: IpAddr) -> Option<&'a Path> {
         Some(self.longest_match_in_union(other, &destination)?.1)
@@ -77,10 +76,8 @@ impl Fib {
         other: &'a Self,
         destination: &IpAddr,
     ) -> Option<PrefixMatch<'a>> {
-        match (
-            self.longest_match(destination),
-            other.longest_match(destination),
-        ) {
+        let ours = self.longest_match(destination);
+        match (ours, other.longest_match(destination)) {
             (Some(one), Some(other)) => {
                 let by_length = other.0.cmp(&one.0);
                 let order =
@@ -187,11 +184,9 @@ impl Fib {
 }
 
 fn route_fingerprint(prefix: IpNet, path: &Path) -> u64 {
-    let prefix = hash_combine(
-        hash_address(prefix.network()),
-        u64::from(prefix.prefix_len()),
-    );
-    hash_combine(prefix, path.fingerprint())
+    let network = hash_address(prefix.network());
+    let hash = hash_combine(network, prefix.prefix_len().into());
+    hash_combine(hash, path.fingerprint())
 }
 
 impl PartialEq for Fib {

@@ -22,16 +22,15 @@ impl<'a> RouteIter<'a> {
     }
 
     fn push_node_entries(&mut self, node_path: NodePath, node: &'a Node) {
-        let routes = node.routes.iter();
-        let routes = routes
-            .map(|(slot, path)| (decode_slot(slot), StackEntry::Route(node_path, slot, path)));
+        let route = |(slot, path)| (decode_slot(slot), StackEntry::Route(node_path, slot, path));
+        let routes = node.routes.iter().map(route);
         // A child's prefixes are longer than every route that ends in its byte, so it sorts after them.
         let below = node.children.iter();
         let below =
             below.map(|(byte, it)| ((byte, u8::MAX), StackEntry::Node(node_path.child(byte), it)));
-        let mut stops: Vec<_> = routes.chain(below).collect();
-        stops.sort_by_key(|(order, _)| Reverse(*order));
-        self.0.extend(stops.into_iter().map(|(_, stop)| stop));
+        let mut entries: Vec<_> = routes.chain(below).collect();
+        entries.sort_by_key(|(order, _)| Reverse(*order));
+        self.0.extend(entries.into_iter().map(|(_, entry)| entry));
     }
 }
 

@@ -20,24 +20,21 @@ pub enum BgpResetMode {
 #[error("cannot clear the session with {0}: {1}")]
 pub struct ClearError(IpAddr, VtyError);
 
-/// Resets the BGP session with `neighbor`, through the bgpd whose socket is in the directory `home`.
+/// Resets the BGP session with `neighbor`, through the bgpd whose socket is in `socket_dir`.
 pub async fn clear_bgp(
     socket_dir: &Path,
     neighbor: IpAddr,
     reset: BgpResetMode,
 ) -> Result<(), ClearError> {
     let family = if neighbor.is_ipv4() { "ipv4" } else { "ipv6" };
-    let soft = if reset == BgpResetMode::Soft {
-        " soft"
-    } else {
-        ""
+    let soft = match reset {
+        BgpResetMode::Hard => "",
+        BgpResetMode::Soft => " soft",
     };
     let command = format!("clear bgp {family} unicast {neighbor}{soft}");
     let cleared = async {
-        Vty::open(socket_dir, Daemon::Bgp)
-            .await?
-            .execute(&command)
-            .await
+        let mut vty = Vty::open(socket_dir, Daemon::Bgp).await?;
+        vty.execute(&command).await
     };
     cleared.await.map_err(|error| ClearError(neighbor, error))
 }

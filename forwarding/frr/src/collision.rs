@@ -15,8 +15,7 @@ use crate::observation::BgpSession;
 /// connections are accepted.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Prevents BGP connection collisions during a graceful restart, by deciding which neighbours' incoming connections to
-/// refuse.
+/// Decides whose incoming BGP connections to refuse during a graceful restart, to prevent collisions.
 #[derive(Debug, Default)]
 pub struct CollisionGuard {
     unconnected_since: BTreeMap<IpAddr, Instant>,
@@ -52,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_neighbour_may_connect_after_failed_attempts_or_end_of_rib() {
+    fn bgp_neighbour_may_connect_after_failed_outgoing_attempts_or_end_of_rib() {
         let (mut guard, neighbor) = (CollisionGuard::default(), IpAddr::from([203, 0, 113, 10]));
         assert_eq!(
             guard

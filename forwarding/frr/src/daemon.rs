@@ -34,11 +34,11 @@ pub enum Daemon {
     Bfd,
     /// bgpd, the BGP daemon.
     Bgp,
-    /// OSPF for IPv4.
+    /// ospfd, the OSPF daemon for IPv4.
     Ospf,
-    /// OSPF for IPv6.
+    /// ospf6d, the OSPF daemon for IPv6.
     Ospf6,
-    /// PIM for IPv4.
+    /// pimd, the PIM daemon for IPv4.
     Pim,
 }
 
@@ -46,10 +46,7 @@ impl Daemon {
     /// The daemons required to run `protocols`.
     pub fn needed_for(protocols: &Protocols) -> impl Iterator<Item = Self> {
         let bgp = protocols.bgp.iter().map(|_| Self::Bgp);
-        let ospf = protocols
-            .ospf
-            .iter()
-            .map(|ospf| Self::for_ospf(ospf.version));
+        let ospf = protocols.ospf.iter().map(|it| Self::for_ospf(it.version));
         let pim = protocols.pim.iter().map(|_| Self::Pim);
         let always = [Self::Zebra, Self::Static].into_iter();
         always.chain(bgp).chain(ospf).chain(pim)
@@ -101,8 +98,7 @@ impl fmt::Display for Daemon {
     }
 }
 
-/// Removes the timestamp and any password from a line of a daemon's output. Returns `None` at the start of its usage
-/// text.
+/// Removes the timestamp and any password from a line of a daemon's output. `None` at the start of its usage text.
 fn log_filter(line: &str) -> Option<&str> {
     // A daemon that rejects an option prints the cause and then its whole usage text.
     if line.starts_with("Invalid options") || line.starts_with("Usage: ") {
@@ -110,15 +106,6 @@ fn log_filter(line: &str) -> Option<&str> {
     }
     let message = line.split_once("] ").map_or(line, |(_, message)| message);
     Some(crate::vty::truncate_at_secret(message).trim())
-}
-
-fn check_multicast_routing() -> io::Result<()> {
-    if Path::new("/proc/self/net/ip_mr_vif").exists() {
-        return Ok(());
-    }
-    Err(io::Error::other(
-        "the kernel has no multicast routing (CONFIG_IP_MROUTE)",
-    ))
 }
 
 /// Writes `text` to a daemon's configuration file, and returns the command that starts the daemon. Must run on the
@@ -130,8 +117,9 @@ pub(crate) fn prepare_command(
     (user, group): DaemonUser,
     has_mgmtd: bool,
 ) -> io::Result<Command> {
-    if daemon == Daemon::Pim {
-        check_multicast_routing()?;
+    if daemon == Daemon::Pim && !Path::new("/proc/self/net/ip_mr_vif").exists() {
+        let reason = "the kernel has no multicast routing (CONFIG_IP_MROUTE)";
+        return Err(io::Error::other(reason));
     }
     // mgmtd has no -f option. It would also read the files of zebra and staticd if they were beside its own.
     let directory = if daemon == Daemon::Mgmt {

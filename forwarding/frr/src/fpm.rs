@@ -11,7 +11,6 @@ use wire::fpm::{FpmError, Message, PORT, read};
 /// The size of the FPM read buffer: a few thousand routes, and more than the longest frame.
 const READ_BUFFER_BYTES: usize = 128 << 10;
 
-/// An event on zebra's FPM connection.
 pub(crate) enum FpmEvent {
     Connected,
     /// The route messages of one or more complete FPM frames.

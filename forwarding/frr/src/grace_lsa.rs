@@ -23,7 +23,7 @@ const MAX_TRANSMISSIONS: u32 = 25;
 /// The maximum number of packets read after each Grace-LSA transmission, in search of an acknowledgment.
 const MAX_REPLIES: usize = 256;
 
-/// Sends OSPF Grace-LSAs through a raw socket on one punt interface.
+/// Sends OSPF Grace-LSAs through a raw socket on one interface of FRR's namespace.
 pub(crate) struct GraceLsaSender {
     link: RestartLink,
     socket: Socket,
@@ -77,9 +77,8 @@ impl GraceLsaSender {
         for attempt in 1..=MAX_TRANSMISSIONS {
             let packet = self.build_update_packet(&lsa, unix_s.saturating_add(lead_s));
             let _retried = self.socket.send_to(&packet, &group);
-            clock
-                .wait_until(Some(clock.now() + RETRANSMIT_INTERVAL))
-                .await;
+            let retransmit_at = clock.now() + RETRANSMIT_INTERVAL;
+            clock.wait_until(Some(retransmit_at)).await;
             is_acknowledged |= self.receive_ack(&lsa);
             if !is_acknowledged {
                 // ospfd's MD5 sequence number is the time, but runs ahead in bursts. The new ospfd is ignored until its

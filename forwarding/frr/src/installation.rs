@@ -96,8 +96,7 @@ impl Installation {
         &self.directory
     }
 
-    /// The installed FRR version, or an error if it is unsupported. Blocks to run `zebra --version`, unless the result
-    /// is cached.
+    /// The installed FRR version, or an error if it is unsupported. Blocks to run `zebra --version` unless cached.
     pub fn version(&self, now: Instant) -> Result<Version, MissingComponent> {
         let zebra = self.executable_path(Daemon::Zebra);
         let Ok(metadata) = zebra.metadata() else {
@@ -125,9 +124,8 @@ impl Installation {
     ) -> Result<Version, MissingComponent> {
         let version = self.version(now)?;
         let daemons = daemons.chain(version.has_mgmtd().then_some(Daemon::Mgmt));
-        let absent = daemons
-            .map(|it| self.executable_path(it))
-            .find(|it| !it.is_file());
+        let mut programs = daemons.map(|it| self.executable_path(it));
+        let absent = programs.find(|it| !it.is_file());
         absent.map_or(Ok(version), |file| Err(MissingComponent::Program(file)))
     }
 
@@ -147,11 +145,8 @@ fn query_version(zebra: &Path) -> Result<Version, MissingComponent> {
         Some(version) if version.is_supported() => Ok(version),
         Some(version) => Err(MissingComponent::SupportedVersion(version)),
         None => {
-            let line = text.lines().next().unwrap_or("no output");
-            Err(MissingComponent::WorkingZebra(
-                zebra.to_owned(),
-                line.to_owned(),
-            ))
+            let line = text.lines().next().unwrap_or("no output").to_owned();
+            Err(MissingComponent::WorkingZebra(zebra.to_owned(), line))
         }
     }
 }

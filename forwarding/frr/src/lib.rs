@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!  ┌─ namespaces of its own ──────────────────────────────┐
-//!  │ bgpd  ospfd  ospf6d  staticd  bfdd ──► zebra ─ FPM ──┼──► Stack ──routing::Event──► node
-//!  │      │ sockets                 ▲ vty ◄───────────────┼─── Stack ◄──Plan──────────── node
+//!  │ bgpd  ospfd  ospf6d  staticd  bfdd ──► zebra ─ FPM ──┼──► FrrStack ──routing::Event──► node
+//!  │      │ sockets                 ▲ vty ◄───────────────┼─── FrrStack ◄──Plan──────────── node
 //!  │   g1 ═ t1    g2 ═ t2    a veth for each interface    │
 //!  └────────┼──────────┼───────────────────────────────────┘
 //!        the data plane carries their packets

@@ -12,8 +12,7 @@ use runtime::daemon::{Namespace, NamespaceError, mount_tmpfs, step_error};
 pub const NAMESPACE_THREAD_NAME: &str = "frr-namespace";
 /// The directory of the daemons' sockets inside FRR's mount namespace. A directory of the node is bind-mounted here.
 pub(crate) const SOCKET_DIR: &str = "/run/frr";
-/// The mount point of a tmpfs that is visible only in FRR's namespace. It holds the configuration files, which contain
-/// passwords.
+/// A tmpfs that only FRR's namespace sees. It holds the configuration files, which contain passwords.
 pub(crate) const PRIVATE_DIR: &str = "/run";
 pub(crate) const CONFIG_DIR: &str = "/etc/frr";
 /// Where FRR 10 keeps OSPF state and its database.
@@ -22,16 +21,13 @@ pub(crate) const STATE_DIR: &str = "/var/lib/frr";
 /// The name of the user that the daemons run as, and the ID of its group.
 pub(crate) type DaemonUser = (&'static str, u32);
 
-/// Creates FRR's namespaces, with `home` as the directory of the daemons' sockets. Also returns the user that the
-/// daemons run as.
+/// Creates FRR's namespaces, with the daemons' sockets in `home`. Also returns the user that the daemons run as.
 pub(crate) async fn create_namespace(
     home: &Path,
 ) -> Result<(Namespace, DaemonUser), NamespaceError> {
     std::fs::create_dir_all(home).map_err(step_error("create a directory for FRR"))?;
-    let (namespace, home) = (
-        Namespace::new(NAMESPACE_THREAD_NAME).await?,
-        home.to_owned(),
-    );
+    let namespace = Namespace::new(NAMESPACE_THREAD_NAME).await?;
+    let home = home.to_owned();
     let mounted = namespace.run(move || mount_private_dirs(&home)).await;
     mounted.map_err(step_error("mount FRR's directories"))?;
     let user = namespace.run(choose_user).await;
@@ -44,9 +40,8 @@ fn mount_private_dirs(home: &Path) -> io::Result<()> {
     let none = None::<&str>;
     // The working directory is now private to this thread. It keeps `home` reachable even if the next mounts hide it.
     std::env::set_current_dir(home)?;
-    let installed = [CONFIG_DIR, STATE_DIR]
-        .into_iter()
-        .filter(|it| Path::new(it).is_dir());
+    let optional = [CONFIG_DIR, STATE_DIR].into_iter();
+    let installed = optional.filter(|it| Path::new(it).is_dir());
     for directory in [PRIVATE_DIR, "/var/tmp"].into_iter().chain(installed) {
         mount_tmpfs(directory, "mode=1777")?;
     }

@@ -1,5 +1,4 @@
-//! Polls the daemons for neighbour state, and determines whether all neighbours have sent their
-//! routes.
+//! Polls the daemons for neighbour state, and determines whether all neighbours have sent their routes.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -30,8 +29,7 @@ pub struct Observation {
     pub adjacencies: Vec<OspfAdjacency>,
     /// A description of each expected session or adjacency that is missing, with its protocol.
     pub missing_neighbors: Vec<(Origin, String)>,
-    /// The daemons that replied to the poll.
-    pub(crate) responsive_daemons: Vec<Daemon>,
+    pub(crate) responsive: Vec<Daemon>,
 }
 
 /// The state of the session with one BGP neighbour.
@@ -95,8 +93,7 @@ impl Observation {
         let (mut seen, mut awaited) = (Self::default(), Vec::new());
         for daemon in plan.daemons() {
             let pending = seen.poll_daemon(home, plan, daemon).await;
-            seen.responsive_daemons
-                .extend(pending.is_ok().then_some(daemon));
+            seen.responsive.extend(pending.is_ok().then_some(daemon));
             // Unicast convergence does not wait for pimd.
             if daemon == Daemon::Pim {
                 continue;
@@ -124,8 +121,7 @@ impl Observation {
         (seen, progress)
     }
 
-    /// Polls one FRR daemon for its neighbours. Returns a description of each condition that is still unmet for
-    /// convergence.
+    /// Polls one FRR daemon for its neighbours. Returns the unmet conditions for convergence, as text.
     async fn poll_daemon(
         &mut self,
         home: &Path,
@@ -138,15 +134,12 @@ impl Observation {
             Daemon::Ospf6 => (OspfVersion::V3, "ipv6 ospf6 neighbor"),
             Daemon::Bgp => {
                 let reply = vty.show("bgp neighbors").await?;
-                let (sessions, awaited): (_, Vec<_>) =
+                let (sessions, awaited): (Vec<_>, Vec<_>) =
                     json_members(&reply).filter_map(parse_bgp_session).unzip();
+                for absent in sessions.iter().filter_map(BgpSession::describe_if_down) {
+                    self.missing_neighbors.push((Origin::Bgp, absent));
+                }
                 self.sessions = sessions;
-                let absent = self
-                    .sessions
-                    .iter()
-                    .filter_map(BgpSession::describe_if_down);
-                self.missing_neighbors
-                    .extend(absent.map(|it| (Origin::Bgp, it)));
                 return Ok(awaited.into_iter().flatten().collect());
             }
             Daemon::Mgmt | Daemon::Zebra | Daemon::Static | Daemon::Bfd | Daemon::Pim => {
@@ -154,10 +147,8 @@ impl Observation {
             }
         };
         let found = parse_adjacencies(version, &vty.show(command).await?);
-        let expected = plan
-            .expected_adjacencies
-            .iter()
-            .filter(|((of, _), _)| *of == version);
+        let expected = plan.expected_adjacencies.iter();
+        let expected = expected.filter(|((of, _), _)| *of == version);
         let awaited = expected.filter_map(|((_, interface), name)| {
             let there = found.iter().filter(|it| it.interface == *interface);
             let is_full = |it: &OspfAdjacency| it.state == "Full";
@@ -178,16 +169,11 @@ impl Observation {
     }
 }
 
-/// Parses one neighbour of bgpd's JSON output. Also returns a description of the unmet condition for convergence, if
-/// any.
+/// Parses one neighbour of bgpd's JSON output. Also returns the unmet condition for convergence, if any.
 fn parse_bgp_session((address, value): (&String, &Value)) -> Option<(BgpSession, Option<String>)> {
     let text = |name| value.get(name).and_then(Value::as_str).map(str::to_owned);
-    let families = || {
-        value
-            .get("addressFamilyInfo")
-            .into_iter()
-            .flat_map(json_members)
-    };
+    let family_info = value.get("addressFamilyInfo");
+    let families = || family_info.into_iter().flat_map(json_members);
     let sum = |name| {
         let counts = families().filter_map(|(_, it)| it.get(name)?.as_u64());
         counts.sum()
@@ -196,14 +182,13 @@ fn parse_bgp_session((address, value): (&String, &Value)) -> Option<(BgpSession,
     let end_of_rib = of_restart("endOfRibRecv");
     let is_shut_down = value.get("adminShutDown").is_some();
     let state = text("bgpState")?;
-    let up_for = value.get("bgpTimerUpMsec").and_then(Value::as_u64);
+    let up_ms = value.get("bgpTimerUpMsec").and_then(Value::as_u64);
+    let up_for = up_ms.map(Duration::from_millis);
     let offer = value.pointer("/neighborCapabilities/gracefulRestart");
     let session = BgpSession {
         neighbor: address.parse().ok()?,
         remote_as: value.get("remoteAs")?.as_u64()?,
-        up_for: up_for
-            .filter(|_| state == "Established")
-            .map(Duration::from_millis),
+        up_for: up_for.filter(|_| state == "Established"),
         state: if is_shut_down {
             SHUTDOWN_STATE.to_owned()
         } else {
@@ -265,8 +250,7 @@ async fn unfinished_restarts(home: &Path, plan: &Plan) -> Vec<String> {
     awaited
 }
 
-/// Whether `database` has an unexpired Grace-LSA. Searches at any depth, because the layout depends on the daemon and
-/// its version.
+/// Whether `database` has an unexpired Grace-LSA. Searches at any depth, as layouts vary by daemon and version.
 fn has_grace_lsa(database: &Value) -> bool {
     const LSA_MAX_AGE_S: u64 = 3_600;
     let is_live = |(field, kind, age): (&str, &str, &str)| {
@@ -274,13 +258,11 @@ fn has_grace_lsa(database: &Value) -> bool {
         database.get(field).is_some_and(|it| it == kind) && age.is_some_and(|it| it < LSA_MAX_AGE_S)
     };
     let layouts = [("opaqueType", "Grace-LSA", "lsaAge"), ("type", "GR", "age")];
-    let mut children = json_members(database)
-        .map(|(_, it)| it)
-        .chain(json_items(database));
+    let values = json_members(database).map(|(_, it)| it);
+    let mut children = values.chain(json_items(database));
     layouts.into_iter().any(is_live) || children.any(has_grace_lsa)
 }
 
-/// How many routes of `origin` zebra has installed.
 async fn installed_route_count(home: &Path, origin: Origin) -> Result<usize, VtyError> {
     let mut vty = Vty::open(home, Daemon::Zebra).await?;
     let mut routes = 0;

@@ -68,15 +68,13 @@ impl GracefulRestart {
         self.is_used
     }
 
-    /// The links still in their grace period, on which the OSPF daemon must receive a neighbour's Hello before it sends
-    /// its own.
+    /// The links in their grace period, where OSPF must receive a neighbour's Hello before it sends its own.
     pub(crate) fn links_in_grace_period(&self, now: Instant) -> impl Iterator<Item = LinkAddress> {
         let current = self.links.iter().filter(move |(_, until)| now < **until);
         current.map(|(source, _)| *source)
     }
 
-    /// Writes the OSPF daemon's restart state file once all Grace-LSA tasks have ended. Returns whether the daemon may
-    /// start.
+    /// Writes the OSPF daemon's restart file once all Grace-LSA tasks have ended. Returns whether it may start.
     pub(crate) async fn finish(&mut self, namespace: &Namespace, daemon: Daemon) -> bool {
         while let Some(result) = self.announcements.try_join_next() {
             if let Ok((source, false)) = result {
@@ -97,10 +95,8 @@ impl GracefulRestart {
                 "no neighbour acknowledged a graceful restart; {daemon} starts normally"
             );
         }
-        if let Err(error) = namespace
-            .run(move || write_restart_state(daemon, state))
-            .await
-        {
+        let write = move || write_restart_state(daemon, state);
+        if let Err(error) = namespace.run(write).await {
             tracing::warn!(%error, "cannot write the restart state of {daemon}");
         }
         self.is_used = true;

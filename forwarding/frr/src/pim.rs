@@ -13,24 +13,19 @@ use crate::vty::Vty;
 /// The maximum number of multicast routes read from pimd. It bounds the table and the snapshots for the other node.
 const MAX_ROUTES: usize = 8192;
 const MAX_NEIGHBORS: usize = 256;
-/// The name of the kernel device for PIM Register messages.
 const REGISTER_DEVICE: &str = "pimreg";
 
-/// Reads the multicast routes and PIM neighbours from the pimd whose socket is in `home`. Returns `None` if it does not
-/// reply.
+/// Reads the multicast routes and PIM neighbours from the pimd whose socket is in `home`; `None` without a reply.
 pub async fn pim_state(home: &Path) -> Option<PimState> {
     let mut vty = Vty::open(home, Daemon::Pim).await.ok()?;
     let routes = vty.show("ip mroute").await.ok()?;
-    Some(parse_pim_state(
-        &routes,
-        &vty.show("ip pim neighbor").await.ok()?,
-    ))
+    let neighbors = vty.show("ip pim neighbor").await.ok()?;
+    Some(parse_pim_state(&routes, &neighbors))
 }
 
 fn parse_pim_state(routes: &Value, neighbors: &Value) -> PimState {
-    let mut routes: Vec<_> = two_level_entries(routes)
-        .filter_map(parse_pim_route)
-        .collect();
+    let routes = two_level_entries(routes).filter_map(parse_pim_route);
+    let mut routes: Vec<_> = routes.collect();
     // At the limit, routes without receivers are left out first.
     routes.sort_by_key(|(_, it)| it.egress.is_empty());
     let neighbors = two_level_entries(neighbors)

@@ -1,5 +1,4 @@
-//! Generates each daemon's configuration, and the commands that change one configuration into
-//! another.
+//! Generates each daemon's configuration, and the commands that change one configuration into another.
 
 mod bgp;
 mod ospf;
@@ -29,8 +28,7 @@ pub struct PuntInterface {
     pub mtu: u16,
     /// The addresses that FRR uses on this interface, with their prefix lengths.
     pub addresses: Vec<IpNet>,
-    /// The next hops that BGP advertises to neighbours in these subnets: the virtual addresses, if FRR itself uses
-    /// other addresses.
+    /// The next hops that BGP advertises in these subnets: the virtual addresses, if FRR itself uses others.
     pub next_hops: Vec<IpNet>,
 }
 
@@ -39,7 +37,7 @@ pub struct PuntInterface {
 pub struct PlanInputs<'a> {
     /// The configured routing protocols.
     pub protocols: &'a Protocols,
-    /// The punt interfaces of this node.
+    /// The veths that represent this node's interfaces in FRR's namespace.
     pub interfaces: &'a [PuntInterface],
     /// The configured name of each interface, for use in status messages.
     pub interface_names: &'a BTreeMap<Giid, Name>,
@@ -51,8 +49,7 @@ pub struct PlanInputs<'a> {
     pub version: Version,
 }
 
-/// The generated FRR setup: the daemons to run, their configuration, and the OSPF adjacencies that convergence waits
-/// for.
+/// The generated FRR setup: the daemons to run, their configuration, and the expected OSPF adjacencies.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Plan {
     pub(crate) configs: BTreeMap<Daemon, Vec<Stanza>>,
@@ -114,9 +111,8 @@ impl<'a> PlanInputs<'a> {
     }
 
     fn interface_name(self, giid: Giid) -> String {
-        self.interface_names
-            .get(&giid)
-            .map_or_else(|| frr_device_name(giid), ToString::to_string)
+        let name = self.interface_names.get(&giid);
+        name.map_or_else(|| frr_device_name(giid), ToString::to_string)
     }
 
     fn has_interface(self, giid: Giid) -> bool {
@@ -132,9 +128,8 @@ impl<'a> PlanInputs<'a> {
 /// Generates the configuration of zebra, staticd and mgmtd. Which daemon takes a command depends on the FRR version.
 fn core_daemon_configs(inputs: PlanInputs<'_>) -> BTreeMap<Daemon, Vec<Stanza>> {
     // zebra reconnects whenever this line is repeated.
-    let mut zebra = vec![
-        Stanza::line(format!("fpm address 127.0.0.1 port {}", wire::fpm::PORT)).startup_only(),
-    ];
+    let fpm = format!("fpm address 127.0.0.1 port {}", wire::fpm::PORT);
+    let mut zebra = vec![Stanza::line(fpm).startup_only()];
     let mut routes = static_route_stanzas(inputs.static_routes);
     // A multihop neighbour may be behind the default route.
     let tracking = ["ip", "ipv6"]
@@ -146,16 +141,13 @@ fn core_daemon_configs(inputs: PlanInputs<'_>) -> BTreeMap<Daemon, Vec<Stanza>> 
     } else {
         zebra.extend(moved);
     }
+    let mut configs = BTreeMap::from([(Daemon::Zebra, zebra), (Daemon::Static, Vec::new())]);
     if inputs.version.has_mgmtd() {
-        [
-            (Daemon::Mgmt, routes),
-            (Daemon::Zebra, zebra),
-            (Daemon::Static, Vec::new()),
-        ]
-        .into()
+        configs.insert(Daemon::Mgmt, routes);
     } else {
-        [(Daemon::Zebra, zebra), (Daemon::Static, routes)].into()
+        configs.insert(Daemon::Static, routes);
     }
+    configs
 }
 
 /// The device name of an interface in FRR's namespace, such as `g1`.
@@ -168,8 +160,7 @@ pub(crate) fn giid_of_device(device: &str) -> Option<Giid> {
     device.strip_prefix('g')?.parse().ok().map(Giid)
 }
 
-/// The index of FRR's device for an interface. OSPFv3 uses it as the interface ID, which must survive a takeover (RFC
-/// 5187).
+/// The index of FRR's device for an interface. It is the OSPFv3 interface ID, which must survive a takeover (RFC 5187).
 pub(crate) fn ifindex(giid: Giid) -> u32 {
     // The kernel numbers the other devices from 1.
     0x1_0000 + u32::from(giid.0)
@@ -179,9 +170,8 @@ pub(crate) fn ifindex(giid: Giid) -> u32 {
 fn static_route_stanzas(routes: &[StaticRoute]) -> Vec<Stanza> {
     let mut lowest = BTreeMap::new();
     for route in routes {
-        let distance = lowest
-            .entry(static_route_command(route))
-            .or_insert(route.distance);
+        let command = static_route_command(route);
+        let distance = lowest.entry(command).or_insert(route.distance);
         *distance = route.distance.min(*distance);
     }
     let line = |(line, distance)| Stanza::line(line).with_value(&distance).removed_last();
@@ -201,7 +191,6 @@ fn static_route_command(route: &StaticRoute) -> String {
     format!("{ip} route {prefix} {target}")
 }
 
-/// FRR's name for a source of routes.
 const fn source_name(source: RouteSource, is_v6: bool) -> &'static str {
     match source {
         RouteSource::Connected => "connected",

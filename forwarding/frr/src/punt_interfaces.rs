@@ -13,7 +13,6 @@ use types::{Giid, MacAddr};
 
 use crate::plan::{PuntInterface, frr_device_name, ifindex};
 
-/// The index of the loopback device in every namespace.
 const LOOPBACK_IFINDEX: u32 = 1;
 
 /// The kernel interface indexes of the veth pair between FRR and the data plane for one interface.
@@ -21,7 +20,6 @@ const LOOPBACK_IFINDEX: u32 = 1;
 pub struct VethPair {
     /// The network-interface that the pair represents.
     pub giid: Giid,
-    /// The ifindex of the veth's end that FRR uses.
     pub(crate) frr_ifindex: u32,
     /// The ifindex of the veth's end that the data plane uses.
     pub data_plane_ifindex: u32,
@@ -49,9 +47,8 @@ impl PuntInterfaces {
             netlink,
             _connection: connection,
         };
-        all.set_link_state(LOOPBACK_IFINDEX, true)
-            .await
-            .map_err(step_error("set FRR's loopback up"))?;
+        let loopback = all.set_link_state(LOOPBACK_IFINDEX, true).await;
+        loopback.map_err(step_error("set FRR's loopback up"))?;
         for interface in interfaces {
             let made = all.create_veth_pair(namespace, interface).await;
             all.pairs
@@ -65,16 +62,13 @@ impl PuntInterfaces {
         namespace: &Namespace,
         interface: &PuntInterface,
     ) -> io::Result<VethPair> {
-        let names = [
-            frr_device_name(interface.giid),
-            format!("t{}", interface.giid.0),
-        ];
-        let pair = LinkVeth::new(&names[0], &names[1])
-            .index(ifindex(interface.giid))
-            .build();
+        let giid = interface.giid;
+        let (frr_end, peer_end) = (frr_device_name(giid), format!("t{}", giid.0));
+        let pair = LinkVeth::new(&frr_end, &peer_end).index(ifindex(giid));
         let link = || self.netlink.link();
-        link().add(pair).execute().await.map_err(io::Error::other)?;
-        let indexes = move || Ok((if_nametoindex(&*names[0])?, if_nametoindex(&*names[1])?));
+        let added = link().add(pair.build()).execute().await;
+        added.map_err(io::Error::other)?;
+        let indexes = move || Ok((if_nametoindex(&*frr_end)?, if_nametoindex(&*peer_end)?));
         let (frr_ifindex, data_plane_ifindex) = namespace.run(indexes).await?;
         let ours =
             LinkUnspec::new_with_index(frr_ifindex).address(MacAddr::PUNT_INTERFACE.0.to_vec());
@@ -92,7 +86,7 @@ impl PuntInterfaces {
             request.execute().await.map_err(io::Error::other)?;
         }
         Ok(VethPair {
-            giid: interface.giid,
+            giid,
             frr_ifindex,
             data_plane_ifindex,
         })

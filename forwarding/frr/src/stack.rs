@@ -61,7 +61,7 @@ pub struct Status {
     pub restarting_ospf_links: BTreeSet<(Giid, IpAddr)>,
 }
 
-/// FRR's namespaces with their daemons and punt interfaces. All are destroyed on drop.
+/// FRR's namespaces with their daemons, and the veths to the data plane. All are destroyed on drop.
 pub struct FrrStack {
     namespace: Namespace,
     user: DaemonUser,
@@ -71,12 +71,11 @@ pub struct FrrStack {
     socket_dir: PathBuf,
     clock: Clock,
     daemons: BTreeMap<Daemon, Supervisor>,
-    /// The configuration that each daemon was last given.
+    /// The configuration that each FRR daemon was last given.
     configs: BTreeMap<Daemon, Vec<Stanza>>,
     ospf_restarts: BTreeMap<Daemon, GracefulRestart>,
     links_down: BTreeSet<Giid>,
-    /// The running poll of the daemons, if any. It is cancelled when a daemon exits, because its result would be
-    /// outdated.
+    /// The running poll of the daemons, if any. A daemon's exit cancels it, as its result would be outdated.
     poll_task: JoinSet<(Observation, Vec<(Origin, ConvergenceProgress)>)>,
     next_poll_at: Instant,
     observation: Observation,
@@ -156,8 +155,7 @@ impl FrrStack {
         }
     }
 
-    /// When the next daemon start, configuration change or poll is due. Unfinished work waits at least until
-    /// `retry_at`.
+    /// When the next daemon start, configuration change or poll is due. Unfinished work waits until `retry_at`.
     fn deadline(&self, desired: &DesiredState, retry_at: Instant) -> Option<Instant> {
         let is_outdated =
             |daemon: &Daemon| self.configs.get(daemon) != desired.plan.configs.get(daemon);
@@ -204,7 +202,7 @@ impl FrrStack {
         let now = self.clock.now();
         for (&daemon, supervisor) in &mut self.daemons {
             let state = supervisor.state();
-            if observation.responsive_daemons.contains(&daemon) {
+            if observation.responsive.contains(&daemon) {
                 supervisor.record_response();
             } else if state.running.is_some() && now - state.last_response_at > HANG_TIMEOUT {
                 supervisor.fail(format!("has not answered for {HANG_TIMEOUT:?}"));
@@ -272,12 +270,12 @@ impl FrrStack {
         }
         let now = self.clock.now();
         if self.poll_task.is_empty() && now >= self.next_poll_at {
-            self.next_poll_at = now
-                + if desired.converging.is_empty() {
-                    STABLE_POLL_INTERVAL
-                } else {
-                    CONVERGING_POLL_INTERVAL
-                };
+            let interval = if desired.converging.is_empty() {
+                STABLE_POLL_INTERVAL
+            } else {
+                CONVERGING_POLL_INTERVAL
+            };
+            self.next_poll_at = now + interval;
             let home = self.socket_dir.clone();
             self.poll_task.spawn(async move {
                 Observation::poll_daemons(&home, &desired.plan, &desired.converging).await
@@ -287,32 +285,26 @@ impl FrrStack {
 
     async fn start_if_due(&mut self, daemon: Daemon, plan: &Plan) {
         let new = || Supervisor::new(daemon.to_string(), SUPERVISION_POLICY, self.clock);
-        let is_due = self
-            .daemons
-            .entry(daemon)
-            .or_insert_with(new)
-            .is_start_due();
-        if is_due
-            && let Some(links) = plan.restart_links.get(&daemon)
-            && self
-                .ospf_restarts
-                .get(&daemon)
-                .is_none_or(GracefulRestart::is_used)
+        let supervisor = self.daemons.entry(daemon).or_insert_with(new);
+        if !supervisor.is_start_due() {
+            return;
+        }
+        let previous = self.ospf_restarts.get(&daemon);
+        if let Some(links) = plan.restart_links.get(&daemon)
+            && previous.is_none_or(GracefulRestart::is_used)
         {
             let restart = GracefulRestart::announce(&self.namespace, links, self.clock).await;
             self.ospf_restarts.insert(daemon, restart);
         }
         // A daemon that finds no zebra retries only after seconds, and zebra floods the log without mgmtd.
         // bgpd waits for staticd, so that redistributed routes precede its End-of-RIB.
+        let is_ready = |(daemon, it): (&Daemon, &Supervisor)| {
+            it.state().running.is_some() && self.socket_dir.join(daemon.socket_name()).exists()
+        };
         let earlier = self.daemons.range(..daemon);
-        let mut earlier = earlier.filter(|(it, _)| it.is_essential());
-        if is_due
-            && earlier.all(|(it, supervisor)| {
-                supervisor.state().running.is_some()
-                    && self.socket_dir.join(it.socket_name()).exists()
-            })
-            && let Some((supervisor, config)) =
-                self.daemons.get_mut(&daemon).zip(plan.configs.get(&daemon))
+        if earlier.filter(|(it, _)| it.is_essential()).all(is_ready)
+            && let Some(supervisor) = self.daemons.get_mut(&daemon)
+            && let Some(config) = plan.configs.get(&daemon)
         {
             if let Some(restart) = self.ospf_restarts.get_mut(&daemon)
                 && !restart.finish(&self.namespace, daemon).await

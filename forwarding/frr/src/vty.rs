@@ -109,9 +109,8 @@ fn contains_secret(command: &str) -> bool {
 
 /// Truncates `text` at the first FRR keyword that introduces a password or key.
 pub(crate) fn truncate_at_secret(text: &str) -> &str {
-    [" password ", " authentication-key ", " message-digest-key "]
-        .into_iter()
-        .fold(text, |text, keyword| {
-            text.split(keyword).next().unwrap_or_default()
-        })
+    let keywords = [" password ", " authentication-key ", " message-digest-key "];
+    keywords.into_iter().fold(text, |text, keyword| {
+        text.split(keyword).next().unwrap_or_default()
+    })
 }

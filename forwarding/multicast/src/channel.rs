@@ -31,7 +31,6 @@ impl Channel {
         }
     }
 
-    /// The range of all channels of `group`.
     pub(crate) fn range_of_group(group: IpAddr) -> RangeInclusive<Self> {
         Self::any_source(group)..=Self::source_specific([u8::MAX; 16].into(), group)
     }

@@ -29,8 +29,7 @@ pub struct PimState {
     pub neighbors: BTreeSet<(Giid, IpAddr)>,
 }
 
-/// The routes and neighbours of the running pimd, plus the stale ones from before its restart that it has not confirmed
-/// yet.
+/// The routes and neighbours of the running pimd, plus the unconfirmed ones from before its restart.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RetainedPimState {
     pub(crate) fresh: PimState,
@@ -53,9 +52,7 @@ impl RetainedPimState {
             let new = fresh.routes.get(channel);
             !new.is_some_and(|new| new.egress.is_superset(&old.egress))
         });
-        self.stale
-            .neighbors
-            .retain(|it| !fresh.neighbors.contains(it));
+        self.stale.neighbors = &self.stale.neighbors - &fresh.neighbors;
         self.fresh = fresh;
     }
 

@@ -86,7 +86,7 @@ pub struct Plan {
     pub pim: Option<PimPlan>,
     /// The services, by group prefix.
     pub services: JointPrefixMap<IpNet, Service>,
-    /// The tenant of each interface that has one configured.
+    /// The configured tenant (the identity that access policies match) of each interface that has one.
     pub interface_tenants: BTreeMap<Giid, Name>,
     /// The unicast policy, which determines a host's tenant on interfaces without a configured one.
     pub policy: Arc<session::Policy>,
@@ -109,19 +109,15 @@ impl Plan {
         self.links.contains_key(&link) || self.pim.as_ref().is_some_and(is_pim)
     }
 
-    /// The proxy's upstream interface.
+    /// The upstream interface of the IGMP or MLD proxy.
     pub fn upstream(&self, family: Family) -> Option<Giid> {
-        self.links
-            .iter()
-            .find_map(|(link, it)| (it.is_upstream && link.1 == family).then_some(link.0))
+        let mut links = self.links.iter();
+        links.find_map(|(link, it)| (it.is_upstream && link.1 == family).then_some(link.0))
     }
 
     /// The service with the longest prefix that contains `group`.
     pub fn service(&self, group: IpAddr) -> Option<&Service> {
-        self.services
-            .cover(&IpNet::from(group))
-            .map(|(_, service)| service)
-            .last()
+        Some(self.services.cover(&IpNet::from(group)).last()?.1)
     }
 
     /// Checks a data packet against its service's transports and sender policy.
@@ -165,10 +161,8 @@ impl Plan {
         host: IpAddr,
     ) -> Result<(), DropReason> {
         let tenant = self.interface_tenants.get(&interface);
-        let tenant = self
-            .policy
-            .tenant(&PolicyIngress { interface, tenant }, host);
-        let is_admitted = access.admits(tenant, host);
+        let ingress = PolicyIngress { interface, tenant };
+        let is_admitted = access.admits(self.policy.tenant(&ingress, host), host);
         is_admitted.then_some(()).ok_or(DropReason::AccessDenied)
     }
 }

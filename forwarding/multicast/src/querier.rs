@@ -85,9 +85,8 @@ impl Querier {
         now: Instant,
     ) {
         if !address.is_unspecified() && address < plan.active_sender.ip {
-            let interval = interval
-                .filter(|it| !it.is_zero())
-                .unwrap_or(DEFAULT_QUERY_INTERVAL);
+            let stated = interval.filter(|it| !it.is_zero());
+            let interval = stated.unwrap_or(DEFAULT_QUERY_INTERVAL);
             let expires = now + interval * u32::from(ROBUSTNESS) + max_response_time(plan) / 2;
             self.other = Some(OtherQuerier {
                 address,
@@ -106,28 +105,23 @@ impl Querier {
         limit: usize,
         now: Instant,
     ) -> Result<(), DropReason> {
-        let sources = record.sources.iter();
-        let mut channels: Vec<_> = sources
-            .map(|it| Channel::source_specific(*it, record.group))
-            .collect();
+        let channel_of = |source: &IpAddr| Channel::source_specific(*source, record.group);
+        let mut channels: Vec<_> = record.sources.iter().map(channel_of).collect();
         match record.kind {
             RecordKind::IsInclude | RecordKind::Allow => {}
             RecordKind::IsExclude | RecordKind::ToExclude => {
                 channels = vec![Channel::any_source(record.group)];
             }
             RecordKind::ToInclude => {
-                for (_, member) in self
-                    .members
-                    .range_mut(Channel::range_of_group(record.group))
-                {
+                let group = Channel::range_of_group(record.group);
+                for (_, member) in self.members.range_mut(group) {
                     member.start_leave_queries(now);
                 }
             }
             RecordKind::Block => {
                 for channel in channels {
-                    self.members
-                        .entry(channel)
-                        .and_modify(|it| it.start_leave_queries(now));
+                    let member = self.members.entry(channel);
+                    member.and_modify(|it| it.start_leave_queries(now));
                 }
                 return Ok(());
             }
@@ -167,24 +161,18 @@ impl Querier {
 
     pub(crate) fn take_due_queries(&mut self, plan: &LinkPlan, now: Instant) -> Vec<Vec<u8>> {
         let interval = (!plan.is_legacy).then_some(plan.query_interval);
-        let mut frames = Vec::new();
+        let (sender, mut frames) = (plan.active_sender, Vec::new());
         if self.other.is_none() && now >= self.next_query {
             self.next_query = now + plan.query_interval / if self.is_starting { 4 } else { 1 };
             self.is_starting = false;
-            frames.push(
-                plan.active_sender
-                    .query(None, None, max_response_time(plan), interval),
-            );
+            frames.push(sender.query(None, None, max_response_time(plan), interval));
         }
         let members = self.members.iter_mut();
         let due = members.filter(|(_, it)| it.next_query.is_some_and(|at| now >= at));
         for (channel, member) in due.take(QUERIES_PER_POLL) {
             member.next_query = Some(now + LAST_MEMBER_INTERVAL);
             let (group, source) = (Some(channel.group), channel.source);
-            let query = plan
-                .active_sender
-                .query(group, source, LAST_MEMBER_INTERVAL, interval);
-            frames.push(query);
+            frames.push(sender.query(group, source, LAST_MEMBER_INTERVAL, interval));
         }
         frames
     }

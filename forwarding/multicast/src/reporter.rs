@@ -50,8 +50,8 @@ impl MembershipReporter {
             |it: &Channel| it.source.is_none() || !wanted.contains(&Channel::any_source(it.group));
         let joined = wanted.iter().copied().filter(is_needed).collect();
         for channel in self.joined.symmetric_difference(&joined) {
-            self.pending
-                .insert(*channel, PendingRecord::new(now, ROBUSTNESS));
+            let change = PendingRecord::new(now, ROBUSTNESS);
+            self.pending.insert(*channel, change);
         }
         // Blocking a source would exclude it from the join of all sources.
         self.pending.retain(|channel, _| is_needed(channel));
@@ -76,9 +76,8 @@ impl MembershipReporter {
             return self.schedule_refresh(due);
         };
         for channel in self.joined.range(Channel::range_of_group(group)) {
-            self.pending
-                .entry(*channel)
-                .or_insert(PendingRecord::new(due, 0));
+            let answer = PendingRecord::new(due, 0);
+            self.pending.entry(*channel).or_insert(answer);
         }
     }
 
@@ -96,21 +95,15 @@ impl MembershipReporter {
         if now >= self.next_refresh {
             self.next_refresh = now + REFRESH_INTERVAL;
             for channel in &self.joined {
-                self.pending
-                    .entry(*channel)
-                    .or_insert(PendingRecord::new(now, 0));
+                let refresh = PendingRecord::new(now, 0);
+                self.pending.entry(*channel).or_insert(refresh);
             }
         }
         let records = self.take_due_records(now);
         if is_legacy || now < self.legacy_until {
             let groups: BTreeSet<_> = records.iter().map(|it| it.group).collect();
-            let is_member = |group| {
-                self.joined
-                    .range(Channel::range_of_group(group))
-                    .next()
-                    .is_some()
-            };
-            let report = |group| sender.legacy_report(group, is_member(group));
+            let channels = |group| self.joined.range(Channel::range_of_group(group));
+            let report = |group| sender.legacy_report(group, channels(group).next().is_some());
             return groups.into_iter().map(report).collect();
         }
         let chunks = records.chunks(RECORDS_PER_REPORT);
@@ -119,12 +112,9 @@ impl MembershipReporter {
 
     /// Dequeues the group records that are due, oldest first so that frequent queries cannot starve a group.
     fn take_due_records(&mut self, now: Instant) -> Vec<GroupRecord> {
-        let mut due: Vec<_> = self
-            .pending
-            .iter()
-            .filter(|(_, it)| now >= it.due)
-            .map(|(channel, it)| (it.due, *channel, it.changes_left))
-            .collect();
+        let due = self.pending.iter().filter(|(_, it)| now >= it.due);
+        let due = due.map(|(channel, it)| (it.due, *channel, it.changes_left));
+        let mut due: Vec<_> = due.collect();
         due.sort_unstable();
         let mut records = Vec::new();
         for (_, channel, changes) in due.into_iter().take(RECORDS_PER_POLL) {

@@ -33,8 +33,7 @@ pub enum Output {
     InstallTable(Arc<Table>),
 }
 
-/// The memberships and PIM state that the active node replicates to its peer. This is a wire format of cluster version
-/// 16.
+/// The memberships and PIM state that the active node replicates to its peer. A wire format of cluster version 16.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Snapshot {
     /// Each membership with its last reporter and remaining time.
@@ -47,8 +46,7 @@ pub struct Snapshot {
 pub struct Router {
     plan: Arc<Plan>,
     queriers: BTreeMap<Link, Querier>,
-    /// The settings and reporter of each upstream interface. A former upstream interface stays until it has left its
-    /// groups.
+    /// The settings and reporter of each upstream interface. A former one stays until it has left its groups.
     upstreams: BTreeMap<Link, (LinkPlan, MembershipReporter)>,
     /// The reporters that pass memberships to pimd. They are its only source, so it sees no denied join and needs no
     /// host reports after a restart.
@@ -95,12 +93,9 @@ impl Router {
             if !is_active(link.0) {
                 self.active_links.remove(link);
             } else if self.active_links.insert(*link) {
-                self.queriers
-                    .entry(*link)
-                    .and_modify(|it| it.start(settings, now));
-                self.upstreams
-                    .entry(*link)
-                    .and_modify(|(_, it)| it.schedule_refresh(now));
+                let (querier, upstream) = (self.queriers.entry(*link), self.upstreams.entry(*link));
+                querier.and_modify(|it| it.start(settings, now));
+                upstream.and_modify(|(_, it)| it.schedule_refresh(now));
             }
         }
         if runs_pim && !self.runs_pim {
@@ -126,12 +121,9 @@ impl Router {
         let mut result = Ok(());
         match message {
             Message::Query { group, interval } => {
-                self.queriers
-                    .entry(link)
-                    .and_modify(|it| it.on_query(settings, host, *interval, now));
-                self.upstreams
-                    .entry(link)
-                    .and_modify(|(_, it)| it.on_query(*group, interval.is_none(), now));
+                let (querier, upstream) = (self.queriers.entry(link), self.upstreams.entry(link));
+                querier.and_modify(|it| it.on_query(settings, host, *interval, now));
+                upstream.and_modify(|(_, it)| it.on_query(*group, interval.is_none(), now));
             }
             Message::Report(records) => {
                 for record in records.iter().filter(|it| is_routable(it.group)) {
@@ -203,10 +195,9 @@ impl Router {
     pub fn snapshot(&self, now: Instant) -> Snapshot {
         let mut members = BTreeMap::new();
         for (link, querier) in self.queriers.iter().filter(|it| self.is_active(*it.0)) {
-            let entries = querier
-                .members
-                .iter()
-                .map(|(channel, it)| (*channel, it.reporter, it.expires.saturating_since(now)));
+            let all = querier.members.iter();
+            let entries =
+                all.map(|(channel, it)| (*channel, it.reporter, it.expires.saturating_since(now)));
             members.insert(*link, entries.collect());
         }
         Snapshot {
@@ -223,12 +214,8 @@ impl Router {
             {
                 let channels = members.iter().map(|(channel, ..)| channel);
                 self.is_changed |= !querier.members.keys().eq(channels);
-                querier.members = members
-                    .into_iter()
-                    .map(|(channel, reporter, left)| {
-                        (channel, Membership::new(reporter, now + left))
-                    })
-                    .collect();
+                let restore = |(channel, host, left)| (channel, Membership::new(host, now + left));
+                querier.members = members.into_iter().map(restore).collect();
             }
         }
         if let Some(fresh) = snapshot.pim
@@ -344,7 +331,7 @@ impl Router {
         self.active_links.contains(&link)
     }
 
-    /// The state of PIM, as `show pim` prints it.
+    /// The state of PIM on this node in one word, as `show pim` prints it.
     pub fn pim_status(&self) -> &'static str {
         let is_enabled = self.plan.pim.is_some();
         let process = self.pimd_pid;
@@ -363,8 +350,7 @@ impl Router {
     }
 }
 
-/// Picks a source address for membership reports to pimd, which accepts them only from other hosts of a connected
-/// subnet.
+/// Picks a source address for membership reports to pimd, which accepts them only from other on-link hosts.
 fn on_link_sender(settings: &LinkPlan) -> Option<MessageBuilder> {
     let is_own = |ip: &IpAddr| settings.subnets.iter().any(|it| it.addr() == *ip);
     let ip = settings.subnets.first()?.hosts().find(|it| !is_own(it))?;

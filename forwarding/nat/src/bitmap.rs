@@ -28,8 +28,7 @@ impl Parity {
         }
     }
 
-    /// The bits of a bitmap word that have this parity. Blocks start at even ports, so a port has the parity of its
-    /// bit.
+    /// The bits of a bitmap word with this parity. Blocks start at even ports, so a port has the parity of its bit.
     const fn mask(self) -> u64 {
         match self {
             Self::Even => 0x5555_5555_5555_5555,

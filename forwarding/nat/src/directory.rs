@@ -1,9 +1,7 @@
-//! A lock-free map from outside to inside endpoint. Steering reads it for each reply to find the
-//! owning worker.
+//! A lock-free map from outside to inside endpoint. Steering reads it for each reply to find the owning worker.
 //!
-//! It has one writer (the owner of [`crate::Nat`]) and any number of readers. An IPv4 endpoint fits
-//! one atomic word. An IPv6 endpoint needs three, and a version in the first lets readers detect a
-//! concurrent write.
+//! It has one writer (the owner of [`crate::Nat`]) and any number of readers. An IPv4 endpoint fits one atomic word. An
+//! IPv6 endpoint needs three, and a version in the first lets readers detect a concurrent write.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::atomic::{AtomicU64, Ordering, fence};
@@ -18,7 +16,7 @@ use crate::shared_ports::SharedFlows;
 /// Maps outside NAT endpoints to inside ones. Any thread can read it without a lock.
 #[derive(Debug, Default)]
 pub struct Directory {
-    /// The directory of each external address, sorted by address.
+    /// The entries of each external address, sorted by address.
     addresses: Vec<(IpAddr, Arc<AddressDirectory>)>,
 }
 
@@ -42,19 +40,18 @@ impl Directory {
         self.find(outside.ip)?.cell(kind, block, offset)?.read()
     }
 
-    #[inline]
     /// The inside endpoint for a packet that arrives from outside with the key `reply`.
+    #[inline]
     #[must_use]
     pub fn inside_of_reply(&self, reply: &FlowKey) -> Option<Endpoint> {
-        let shared = self.find(reply.dst.ip)?.shared_port_flows.inside_of(reply);
+        let shared = self.find(reply.dst.ip)?.shared_flows.inside_of(reply);
         shared.or_else(|| self.inside_of(reply.protocol, reply.dst))
     }
 
     /// Whether any inside endpoint is mapped to `outside`.
     #[must_use]
     pub fn is_mapped(&self, protocol: Protocol, outside: Endpoint) -> bool {
-        let is_shared =
-            |it: &AddressDirectory| it.shared_port_flows.uses_port(protocol, outside.port);
+        let is_shared = |it: &AddressDirectory| it.shared_flows.uses_port(protocol, outside.port);
         self.inside_of(protocol, outside).is_some() || self.find(outside.ip).is_some_and(is_shared)
     }
 
@@ -67,11 +64,10 @@ impl Directory {
 /// The inside endpoint of each port of one NAT port block, allocated when the block's first port is used.
 type BlockCells = OnceLock<Box<[EndpointCell]>>;
 
-/// The directory entries of one external address.
 #[derive(Debug)]
 pub(crate) struct AddressDirectory {
     blocks: Box<[BlockCells]>,
-    pub(crate) shared_port_flows: SharedFlows,
+    pub(crate) shared_flows: SharedFlows,
 }
 
 impl AddressDirectory {
@@ -79,7 +75,7 @@ impl AddressDirectory {
         let blocks = PortSpaceKind::COUNT * PortBlock::COUNT as usize;
         Self {
             blocks: (0..blocks).map(|_| OnceLock::new()).collect(),
-            shared_port_flows: SharedFlows::new(hasher),
+            shared_flows: SharedFlows::new(hasher),
         }
     }
 
@@ -91,11 +87,8 @@ impl AddressDirectory {
         let Some(cells) = self.blocks.get(block_index(kind, block)) else {
             return;
         };
-        let cells = cells.get_or_init(|| {
-            (0..PortBlock::PORTS)
-                .map(|_| EndpointCell::default())
-                .collect()
-        });
+        let empty = |_| EndpointCell::default();
+        let cells = cells.get_or_init(|| (0..PortBlock::PORTS).map(empty).collect());
         if let Some(cell) = cells.get(usize::from(offset)) {
             cell.write(inside);
         }
@@ -136,11 +129,8 @@ const VERSION_INCREMENT: u64 = 1 << 48;
 
 impl EndpointCell {
     fn write(&self, inside: Option<Endpoint>) {
-        let version = self
-            .head
-            .load(Ordering::Relaxed)
-            .wrapping_add(VERSION_INCREMENT)
-            & VERSION_MASK;
+        let previous = self.head.load(Ordering::Relaxed);
+        let version = previous.wrapping_add(VERSION_INCREMENT) & VERSION_MASK;
         let head = |kind: u64, port: u16, address: u32| {
             kind << KIND_SHIFT | version | u64::from(port) << 32 | u64::from(address)
         };
@@ -153,8 +143,7 @@ impl EndpointCell {
             Some((IpAddr::V6(ip), port)) => {
                 let [high, low] = ipv6_halves(ip);
                 self.head.store(head(KIND_WRITING, 0, 0), Ordering::Relaxed);
-                // No reader may see the new address together with the old head. Pairs with the fence
-                // in `read_v6`.
+                // No reader may see the new address together with the old head. Pairs with the fence in `read_v6`.
                 fence(Ordering::Release);
                 self.ipv6_high.store(high, Ordering::Relaxed);
                 self.ipv6_low.store(low, Ordering::Relaxed);
@@ -167,10 +156,7 @@ impl EndpointCell {
     fn read(&self) -> Option<Endpoint> {
         let head = self.head.load(Ordering::Acquire);
         match head >> KIND_SHIFT {
-            KIND_V4 => Some(Endpoint::new(
-                Ipv4Addr::from_bits(ipv4_bits_of_head(head)).into(),
-                port_of_head(head),
-            )),
+            KIND_V4 => Some(Endpoint::new(head_ipv4(head).into(), head_port(head))),
             KIND_V6 | KIND_WRITING => self.read_v6(),
             _ => None,
         }
@@ -187,7 +173,7 @@ impl EndpointCell {
             fence(Ordering::Acquire);
             if head >> KIND_SHIFT == KIND_V6 && self.head.load(Ordering::Relaxed) == head {
                 let ip = Ipv6Addr::from_bits(u128::from(high) << 64 | u128::from(low));
-                return Some(Endpoint::new(ip.into(), port_of_head(head)));
+                return Some(Endpoint::new(ip.into(), head_port(head)));
             }
             if head >> KIND_SHIFT == KIND_EMPTY {
                 return None;
@@ -199,12 +185,12 @@ impl EndpointCell {
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "the lower half")]
-const fn ipv4_bits_of_head(head: u64) -> u32 {
-    head as u32
+const fn head_ipv4(head: u64) -> Ipv4Addr {
+    Ipv4Addr::from_bits(head as u32)
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "the port's 16 bits")]
-const fn port_of_head(head: u64) -> u16 {
+const fn head_port(head: u64) -> u16 {
     (head >> 32) as u16
 }
 
@@ -226,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn cell_returns_the_last_written_endpoint() {
+    fn directory_entry_returns_the_last_written_inside_endpoint() {
         let cell = EndpointCell::default();
         let v4 = Endpoint::new([192, 0, 2, 7].into(), 40_000);
         for inside in [

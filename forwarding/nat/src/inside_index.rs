@@ -1,5 +1,4 @@
-//! An index from inside endpoint to port. The endpoint itself is stored only with the port's
-//! holder.
+//! An index from inside endpoint to port. The endpoint itself is stored only with the port's holder.
 //!
 //! Open addressing with linear probing over ports. A mapping costs four bytes here; a map with the
 //! endpoint as key costs fifty, and a busy address has sixty thousand mappings.

@@ -1,8 +1,7 @@
 //! Source NAT with endpoint-independent mappings (RFC 4787 REQ-1, RFC 5382 REQ-1, RFC 5508 REQ-1),
 //! allocated from the port blocks that the cluster has granted to this node.
 //!
-//! The session table provides address- and port-dependent filtering (RFC 4787 REQ-8). Callers pass
-//! in the time.
+//! The session table provides address- and port-dependent filtering (RFC 4787 REQ-8). Callers pass in the time.
 //!
 //! ```text
 //!  inside endpoint ──map──►  Nat: address ► protocol ► Space ► block ► port   (one lock, at setup)

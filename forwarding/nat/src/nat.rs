@@ -30,8 +30,7 @@ pub struct Settings {
     ///
     /// The session table already keeps a closed TCP connection for minutes, so a few seconds suffice here.
     pub linger: Duration,
-    /// The low-water mark: more port blocks are requested when an address has fewer free ports than this in any
-    /// protocol.
+    /// More port blocks are requested when an address has fewer free ports than this in any protocol.
     pub low_water_ports: u32,
 }
 
@@ -55,15 +54,14 @@ pub struct Mapping {
     pub is_new: bool,
 }
 
-/// The NAT mappings of a node. All session processors share one instance, and lock it only when a session starts or
-/// ends.
+/// The NAT mappings of a node. The session processors share one instance, locked only when a session starts or ends.
 #[derive(Debug)]
 pub struct Nat {
     settings: Settings,
     addresses: Vec<ExternalAddress>,
     random: Random,
     directory: Arc<Directory>,
-    unreported_shortages: VecDeque<IpAddr>,
+    shortage_queue: VecDeque<IpAddr>,
 }
 
 #[derive(Debug)]
@@ -72,8 +70,7 @@ struct ExternalAddress {
     port_spaces: [PortSpace; PortSpaceKind::COUNT],
     directory: Arc<AddressDirectory>,
     shared_ports: SharedPorts,
-    /// Whether the address is low on free ports, and that shortage has been queued for reporting since the last block
-    /// was granted.
+    /// Whether the address is low on free ports, and that was queued for reporting since the last granted block.
     is_shortage_reported: bool,
 }
 
@@ -85,7 +82,7 @@ impl Nat {
             addresses: Vec::new(),
             random: Random::new(settings.seed),
             directory: Arc::default(),
-            unreported_shortages: VecDeque::new(),
+            shortage_queue: VecDeque::new(),
         };
         nat.set_addresses(addresses);
         nat
@@ -95,8 +92,7 @@ impl Nat {
     /// before removing it, because its mappings are discarded.
     pub fn set_addresses(&mut self, addresses: &[IpAddr]) {
         self.addresses.retain(|known| addresses.contains(&known.ip));
-        self.unreported_shortages
-            .retain(|address| addresses.contains(address));
+        self.shortage_queue.retain(|it| addresses.contains(it));
         for ip in addresses {
             if self.addresses.iter().all(|known| known.ip != *ip) {
                 let address = ExternalAddress::new(*ip, &mut self.random);
@@ -112,20 +108,16 @@ impl Nat {
     /// Allows this node to allocate ports from `block` of the external `address`.
     pub fn grant_block(&mut self, address: IpAddr, block: PortBlock) {
         if let Some(found) = find_address(&mut self.addresses, address) {
-            found
-                .port_spaces
-                .iter_mut()
-                .for_each(|space| space.grant(block));
+            found.port_spaces.iter_mut().for_each(|it| it.grant(block));
             found.is_shortage_reported = false;
-            self.unreported_shortages.retain(|low| *low != address);
+            self.shortage_queue.retain(|low| *low != address);
             self.check_low_water(address);
         }
     }
 
     /// Whether this node may allocate ports from `block` of the external `address`.
     pub fn is_granted(&self, address: IpAddr, block: PortBlock) -> bool {
-        let known = self.addresses.iter().find(|known| known.ip == address);
-        let space = known.and_then(|known| known.port_spaces.first());
+        let space = self.address(address).and_then(|it| it.port_spaces.first());
         space.is_some_and(|space| space.is_granted(block))
     }
 
@@ -137,8 +129,7 @@ impl Nat {
         }
     }
 
-    /// Revokes all of `blocks` if the address's other blocks have enough free ports, and otherwise none. Returns
-    /// whether it did.
+    /// Revokes all of `blocks` if the address's other blocks have enough free ports, or else none. True if it did.
     ///
     /// Enough means [`Settings::low_water_ports`] in every protocol. The number of other blocks is irrelevant, because
     /// they may be full.
@@ -170,7 +161,7 @@ impl Nat {
         let address =
             find_address(&mut self.addresses, external).ok_or(DropReason::NatExhausted)?;
         let linger = self.settings.linger;
-        address.reclaim_expired_ports(kind, now, linger, RECLAIM_LIMIT);
+        address.reclaim(kind, now, linger, RECLAIM_LIMIT);
         let mapping = |port, is_new| Mapping {
             outside: Endpoint::new(external, port),
             is_new,
@@ -180,7 +171,7 @@ impl Nat {
         }
         let mut port = address.port_space(kind).allocate(inside, &mut self.random);
         if port.is_none() {
-            address.reclaim_expired_ports(kind, now, linger, RECLAIM_LIMIT_WHEN_EXHAUSTED);
+            address.reclaim(kind, now, linger, RECLAIM_LIMIT_WHEN_EXHAUSTED);
             port = address.port_space(kind).allocate(inside, &mut self.random);
         }
         if let Some(port) = port {
@@ -207,7 +198,7 @@ impl Nat {
         let Some((kind, address)) = kind.zip(find_address(&mut self.addresses, outside.ip)) else {
             return ReserveOutcome::Unmanaged;
         };
-        address.reclaim_expired_ports(kind, now, self.settings.linger, RECLAIM_LIMIT);
+        address.reclaim(kind, now, self.settings.linger, RECLAIM_LIMIT);
         let reserved = address.port_space(kind).reserve(inside, outside.port);
         if reserved == ReserveOutcome::Created {
             address.directory.write(kind, outside.port, Some(inside));
@@ -227,27 +218,23 @@ impl Nat {
         if let Some(kind) = PortSpaceKind::of(protocol)
             && let Some(address) = find_address(&mut self.addresses, outside.ip)
         {
-            address.reclaim_expired_ports(kind, now, linger, RECLAIM_LIMIT);
-            address
-                .port_space(kind)
-                .release(inside, outside.port, now, linger);
+            address.reclaim(kind, now, linger, RECLAIM_LIMIT);
+            let space = address.port_space(kind);
+            space.release(inside, outside.port, now, linger);
         }
     }
 
     /// The inside endpoint mapped to `outside`, including while the mapping lingers after its last session.
     pub fn inside_of(&self, protocol: Protocol, outside: Endpoint) -> Option<Endpoint> {
         let kind = PortSpaceKind::of(protocol)?;
-        let address = self.addresses.iter().find(|known| known.ip == outside.ip)?;
-        address
-            .port_spaces
-            .get(kind.index())?
-            .inside_of(outside.port)
+        let spaces = &self.address(outside.ip)?.port_spaces;
+        spaces.get(kind.index())?.inside_of(outside.port)
     }
 
     /// The number of free ports of an address, in the protocol that has the fewest.
     pub fn free_ports(&self, address: IpAddr) -> u32 {
-        let known = self.addresses.iter().find(|known| known.ip == address);
-        known.map_or(0, ExternalAddress::min_free_ports)
+        self.address(address)
+            .map_or(0, ExternalAddress::min_free_ports)
     }
 
     /// Whether `address` has fewer free ports than [`Settings::low_water_ports`]. If not, its next shortage will be reported.
@@ -258,30 +245,22 @@ impl Nat {
 
     /// The number of ports in use by sessions, over all addresses.
     pub fn ports_in_use(&self) -> u32 {
-        let spaces = self
-            .addresses
-            .iter()
-            .flat_map(|address| &address.port_spaces);
+        let spaces = self.addresses.iter().flat_map(|it| &it.port_spaces);
         spaces.map(PortSpace::ports_in_use).sum()
     }
 
     /// Each address with its number of ports in use, in the protocol that has the most.
     pub fn max_usage_per_address(&self) -> impl Iterator<Item = (IpAddr, u32)> {
-        let busiest = |address: &ExternalAddress| {
-            address
-                .port_spaces
-                .iter()
-                .map(PortSpace::ports_in_use)
-                .max()
-        };
-        let addresses = self.addresses.iter();
-        addresses.map(move |address| (address.ip, busiest(address).unwrap_or(0)))
+        self.addresses.iter().map(|address| {
+            let usage = address.port_spaces.iter().map(PortSpace::ports_in_use);
+            (address.ip, usage.max().unwrap_or(0))
+        })
     }
 
     /// Dequeues an external address that needs more port blocks. Each shortage is reported once, and again after an
     /// insufficient grant.
     pub fn take_port_shortage(&mut self) -> Option<IpAddr> {
-        self.unreported_shortages.pop_front()
+        self.shortage_queue.pop_front()
     }
 
     /// The lock-free map from outside to inside endpoints, for steering. [`Nat::set_addresses`] creates a new one,
@@ -290,14 +269,18 @@ impl Nat {
         Arc::clone(&self.directory)
     }
 
+    fn address(&self, ip: IpAddr) -> Option<&ExternalAddress> {
+        self.addresses.iter().find(|it| it.ip == ip)
+    }
+
     fn check_low_water(&mut self, address: IpAddr) {
         let Some(found) = find_address(&mut self.addresses, address) else {
             return;
         };
         let is_low = found.min_free_ports() < self.settings.low_water_ports;
         if is_low && !found.is_shortage_reported {
-            self.unreported_shortages.retain(|low| *low != address);
-            self.unreported_shortages.push_back(address);
+            self.shortage_queue.retain(|low| *low != address);
+            self.shortage_queue.push_back(address);
         }
         found.is_shortage_reported = is_low;
     }
@@ -324,25 +307,16 @@ impl ExternalAddress {
     }
 
     fn min_free_ports(&self) -> u32 {
-        self.port_spaces
-            .iter()
-            .map(PortSpace::free_ports)
-            .min()
-            .unwrap_or(0)
+        let free = self.port_spaces.iter().map(PortSpace::free_ports);
+        free.min().unwrap_or(0)
     }
 
-    fn reclaim_expired_ports(
-        &mut self,
-        kind: PortSpaceKind,
-        now: Instant,
-        linger: Duration,
-        limit: usize,
-    ) {
+    /// Frees up to `limit` ports whose linger time has expired.
+    fn reclaim(&mut self, kind: PortSpaceKind, now: Instant, linger: Duration, limit: usize) {
         let directory = Arc::clone(&self.directory);
+        let unmap = |port| directory.write(kind, port, None);
         self.port_space(kind)
-            .reclaim_expired(now, linger, limit, |port| {
-                directory.write(kind, port, None);
-            });
+            .reclaim_expired(now, linger, limit, unmap);
     }
 }
 

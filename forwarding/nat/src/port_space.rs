@@ -45,7 +45,6 @@ pub(crate) struct PortSpace {
     grants: GrantedBlocks,
     /// The number of free ports in granted blocks.
     free_ports: u32,
-    /// The number of ports that have at least one session.
     ports_in_use: u32,
     /// Ports without a session, each listed once, roughly in the order of their expiry.
     lingering: VecDeque<(Instant, u16)>,
@@ -69,8 +68,8 @@ impl PortSpace {
     pub(crate) fn grant(&mut self, block: PortBlock) {
         if !self.grants.has(block) {
             self.grants.add(block);
-            self.free_ports += self.holders.free_port_bitmap(block).count_free();
-            self.update_free_block_masks(block);
+            self.free_ports += self.holders.bitmap(block).count_free();
+            self.update_masks(block);
         }
     }
 
@@ -81,8 +80,8 @@ impl PortSpace {
     pub(crate) fn revoke(&mut self, block: PortBlock) {
         if self.grants.has(block) {
             self.grants.remove(block);
-            self.free_ports -= self.holders.free_port_bitmap(block).count_free();
-            self.update_free_block_masks(block);
+            self.free_ports -= self.holders.bitmap(block).count_free();
+            self.update_masks(block);
         }
     }
 
@@ -93,7 +92,7 @@ impl PortSpace {
     /// The number of free ports in granted blocks other than `blocks`, which must be distinct.
     pub(crate) fn free_without(&self, blocks: &[PortBlock]) -> u32 {
         let granted = blocks.iter().filter(|block| self.grants.has(**block));
-        let excluded = granted.map(|block| self.holders.free_port_bitmap(*block).count_free());
+        let excluded = granted.map(|block| self.holders.bitmap(*block).count_free());
         self.free_ports.saturating_sub(excluded.sum())
     }
 
@@ -106,7 +105,7 @@ impl PortSpace {
     }
 
     /// A random port of a granted block, free or not.
-    pub(crate) fn random_granted_port(&self, random: &mut Random) -> Option<u16> {
+    pub(crate) fn random_port(&self, random: &mut Random) -> Option<u16> {
         let offset = u16::try_from(random.next_below(PortBlock::PORTS.into())).ok()?;
         Some(self.grants.random_block(random)?.first_port() + offset)
     }
@@ -125,8 +124,7 @@ impl PortSpace {
         })
     }
 
-    /// The Bloom filter bit of a destination. The port is hashed too, so that two destinations do not collide on every
-    /// port.
+    /// The Bloom filter bit of a destination. It hashes the port too, so that collisions differ between ports.
     fn filter_bit(&self, port: u16, destination: Endpoint) -> u64 {
         1 << (self.spare_ports.hasher().hash_one((port, destination)) >> 58)
     }
@@ -290,18 +288,15 @@ impl PortSpace {
     fn choose_free_port(&self, wanted: u16, random: &mut Random) -> Option<u16> {
         if let Some((block, offset)) = PortBlock::containing(wanted)
             && self.grants.has(block)
-            && self.holders.free_port_bitmap(block).is_free(offset)
+            && self.holders.bitmap(block).is_free(offset)
         {
             return Some(wanted);
         }
         let parity = Parity::of(wanted);
         [parity, parity.opposite()].into_iter().find_map(|parity| {
             let block = self.grants.choose_free_block(parity, random)?;
-            let offset = self
-                .holders
-                .free_port_bitmap(block)
-                .pick_free_offset(parity, random)?;
-            Some(block.first_port() + offset)
+            let free = self.holders.bitmap(block);
+            Some(block.first_port() + free.pick_free_offset(parity, random)?)
         })
     }
 
@@ -316,27 +311,24 @@ impl PortSpace {
         if let Some(block) = self.holders.put(port, holder) {
             self.ports_in_use += 1;
             self.free_ports -= u32::from(self.grants.has(block));
-            self.update_free_block_masks(block);
+            self.update_masks(block);
         }
     }
 
-    /// Removes the port's mapping and marks it as free.
     fn free_port(&mut self, port: u16) {
         let Some((block, holder)) = self.holders.take(port) else {
             return;
         };
         self.free_ports += u32::from(self.grants.has(block));
-        let holders = &self.holders;
-        self.by_inside
-            .remove(holder.inside, port, |port| holders.inside_of(port));
+        let inside_of = |it| self.holders.inside_of(it);
+        self.by_inside.remove(holder.inside, port, inside_of);
         if !self.spare_ports.is_empty() {
             self.drop_spare(holder.inside, port);
         }
-        self.update_free_block_masks(block);
+        self.update_masks(block);
     }
 
-    fn update_free_block_masks(&mut self, block: PortBlock) {
-        self.grants
-            .update_free_masks(block, self.holders.free_port_bitmap(block));
+    fn update_masks(&mut self, block: PortBlock) {
+        self.grants.update_masks(block, self.holders.bitmap(block));
     }
 }

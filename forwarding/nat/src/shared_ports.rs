@@ -29,7 +29,6 @@ struct FlowStripe {
     /// The inside endpoint of each reply key, with a reference count: a session that replaces another is mapped before
     /// the old one is released.
     flows: HashMap<FlowKey, (Endpoint, u32), RandomState>,
-    /// The number of flows on each outside port.
     flows_per_port: HashMap<(Protocol, u16), u32, RandomState>,
 }
 
@@ -62,8 +61,7 @@ impl SharedFlows {
             .is_some_and(|it| it.flows_per_port.contains_key(&(protocol, port)))
     }
 
-    /// Maps the key `reply` to `inside`, or increments that mapping's reference count. No other inside endpoint may
-    /// have `reply`.
+    /// Maps the key `reply` to `inside`, or adds a reference to that mapping. No other endpoint may have `reply`.
     pub(crate) fn insert(&self, reply: FlowKey, inside: Endpoint) {
         if let Some(mut stripe) = self.stripe(reply.dst.port).and_then(|it| it.write().ok()) {
             stripe.flows.entry(reply).or_insert((inside, 0)).1 += 1;
@@ -115,8 +113,7 @@ impl SharedPorts {
         stripe.get(&(key.protocol, key.src)).map(|(port, _)| *port)
     }
 
-    /// Counts a session of the source of `key` on the shared `port`. An endpoint that already has another port keeps
-    /// that one.
+    /// Counts a session of the source of `key` on the shared `port`. An endpoint with another port keeps that one.
     pub(crate) fn insert(&mut self, key: &FlowKey, port: u16) {
         if let Some(stripe) = self.0.get_mut(usize::from(key.src.port) % STRIPE_COUNT) {
             let (known, sessions) = stripe.entry((key.protocol, key.src)).or_insert((port, 0));

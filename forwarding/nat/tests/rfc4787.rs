@@ -14,7 +14,7 @@ use types::{DropReason, Endpoint, Instant, Protocol};
 
 const NOW: Instant = Instant::START;
 
-/// RFC 4787 REQ-1: the mapping is endpoint-independent; `map` does not even take a destination.
+/// RFC 4787 REQ-1: the mapping is endpoint-independent; `map_endpoint` does not even take a destination.
 #[test]
 fn an_inside_endpoint_has_one_outside_endpoint_for_all_sessions() {
     let mut nat = nat_with_blocks(&[0, 1]);

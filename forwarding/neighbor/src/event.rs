@@ -42,8 +42,7 @@ pub enum Event {
         /// The neighbour's IP address.
         ip: IpAddr,
     },
-    /// Packets are being sent to a resolved neighbour. Report this periodically, such as once a second, not for each
-    /// packet.
+    /// Packets are being sent to a resolved neighbour. Report this about once a second, not for each packet.
     Used {
         /// The neighbour's interface.
         interface: Giid,

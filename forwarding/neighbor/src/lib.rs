@@ -1,5 +1,4 @@
-//! The neighbour cache: one state machine for ARP (RFC 826) and neighbour discovery (RFC 4861
-//! §7.2–7.3).
+//! The neighbour cache: one state machine for ARP (RFC 826) and neighbour discovery (RFC 4861 §7.2–7.3).
 //!
 //! ```text
 //!   Needed ──► Incomplete ──answer──► Reachable ──30 s──► Stale ──Used──► Probe ──answer──► Reachable

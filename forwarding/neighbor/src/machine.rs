@@ -65,8 +65,7 @@ impl NeighborCache {
         }
     }
 
-    /// Removes the resolved entries that match `interface` and `ip`, where `None` matches all. Returns how many were
-    /// removed.
+    /// Removes the resolved entries that match `interface` and `ip`, where `None` matches all. Returns their number.
     pub fn clear(&mut self, interface: Option<Giid>, ip: Option<IpAddr>) -> usize {
         let matches = |it: &NeighborRecord| {
             interface.is_none_or(|giid| giid == it.interface) && ip.is_none_or(|ip| ip == it.ip)
@@ -118,7 +117,7 @@ impl NeighborCache {
             }
             State::Stale(mac) => {
                 let mut actions = vec![Action::Learned(neighbor_record(key, mac))];
-                actions.extend(self.start_unicast_probe(key, entry, mac, now));
+                actions.extend(self.start_probe(key, entry, mac, now));
                 actions
             }
         }
@@ -130,7 +129,7 @@ impl NeighborCache {
         if !can_be_neighbor(ip) || self.entries.incomplete_count() >= limit {
             return vec![Action::Unreachable { interface, ip }];
         }
-        let Ok(mut actions) = self.evict_if_full(true) else {
+        let Some(mut actions) = self.evict_if_full(true) else {
             return vec![Action::Unreachable { interface, ip }];
         };
         let entry = Entry::new(State::Incomplete { attempts: 1 }, true, now);
@@ -138,7 +137,7 @@ impl NeighborCache {
         // is sent sooner than RFC 4861 specifies.
         let deadline = Some(now + self.settings.retransmit_interval / 5);
         self.entries.put(key, Entry { deadline, ..entry });
-        actions.push(solicit_action(key, None));
+        actions.push(solicit(key, None));
         actions
     }
 
@@ -147,7 +146,7 @@ impl NeighborCache {
             return Vec::new();
         };
         match entry.state {
-            State::Stale(mac) => self.start_unicast_probe(key, entry, mac, now),
+            State::Stale(mac) => self.start_probe(key, entry, mac, now),
             State::Reachable(_) => {
                 self.mark_needed(key, entry);
                 Vec::new()
@@ -161,7 +160,7 @@ impl NeighborCache {
         self.entries.put(key, entry);
     }
 
-    fn start_unicast_probe(
+    fn start_probe(
         &mut self,
         key: Key,
         mut entry: Entry,
@@ -170,11 +169,10 @@ impl NeighborCache {
     ) -> Vec<Action> {
         entry.is_needed = true;
         self.await_reply(key, entry, State::Probe { mac, attempts: 1 }, now);
-        vec![solicit_action(key, Some(mac))]
+        vec![solicit(key, Some(mac))]
     }
 
-    /// Handles a received neighbour solicitation (RFC 4861 §7.2.3) or advertisement (§7.2.5). ARP packets are treated
-    /// the same way.
+    /// Handles a received neighbour solicitation (RFC 4861 §7.2.3) or advertisement (§7.2.5). ARP is treated alike.
     fn on_received(
         &mut self,
         key: Key,
@@ -183,17 +181,12 @@ impl NeighborCache {
         now: Instant,
     ) -> Vec<Action> {
         let Some(entry) = self.entries.get(key) else {
-            return match kind {
-                // Learning the sender saves a solicitation when traffic to it follows.
-                MessageKind::Request if self.is_on_link(key) => {
-                    self.insert_stale_entry(key, mac, false, now)
-                }
-                // No entry awaits this message. Learning it would let any host fill the table.
-                MessageKind::Request
-                | MessageKind::Reply
-                | MessageKind::ReplyWithoutOverride
-                | MessageKind::Gratuitous => Vec::new(),
-            };
+            // Learning the sender of a request saves a solicitation when traffic to it follows. Learning from
+            // other unawaited messages would let any host fill the table.
+            if kind == MessageKind::Request && self.is_on_link(key) {
+                return self.insert_stale(key, mac, false, now);
+            }
+            return Vec::new();
         };
         let known = entry.state.mac();
         let same = known == Some(mac);
@@ -236,7 +229,7 @@ impl NeighborCache {
         let NeighborRecord { interface, ip, mac } = installed;
         let key = (interface, ip);
         match self.entries.get(key) {
-            None => self.insert_stale_entry(key, mac, true, now),
+            None => self.insert_stale(key, mac, true, now),
             Some(entry) => match entry.state {
                 // A recent local confirmation takes precedence over the replicated entry.
                 State::Reachable(_) => Vec::new(),
@@ -248,14 +241,8 @@ impl NeighborCache {
         }
     }
 
-    fn insert_stale_entry(
-        &mut self,
-        key: Key,
-        mac: MacAddr,
-        needed: bool,
-        now: Instant,
-    ) -> Vec<Action> {
-        let Ok(mut actions) = self.evict_if_full(needed) else {
+    fn insert_stale(&mut self, key: Key, mac: MacAddr, needed: bool, now: Instant) -> Vec<Action> {
+        let Some(mut actions) = self.evict_if_full(needed) else {
             return Vec::new();
         };
         let entry = Entry::new(State::Stale(mac), needed, now);
@@ -271,15 +258,13 @@ impl NeighborCache {
                 State::Incomplete { attempts } if attempts < MAX_MULTICAST_SOLICIT => {
                     let attempts = attempts + 1;
                     self.await_reply(key, entry, State::Incomplete { attempts }, now);
-                    actions.push(solicit_action(key, None));
+                    actions.push(solicit(key, None));
                 }
                 State::Probe { mac, attempts }
                     if attempts < MAX_UNICAST_SOLICIT + MAX_MULTICAST_SOLICIT =>
                 {
-                    actions.push(solicit_action(
-                        key,
-                        (attempts < MAX_UNICAST_SOLICIT).then_some(mac),
-                    ));
+                    let unicast = (attempts < MAX_UNICAST_SOLICIT).then_some(mac);
+                    actions.push(solicit(key, unicast));
                     let attempts = attempts + 1;
                     self.await_reply(key, entry, State::Probe { mac, attempts }, now);
                 }
@@ -315,15 +300,15 @@ impl NeighborCache {
         actions
     }
 
-    /// Evicts an entry if the table is full, and returns the resulting `Forget` action.
-    fn evict_if_full(&mut self, needed: bool) -> Result<Vec<Action>, TableFull> {
+    /// Evicts an entry if the table is full, and returns the resulting `Forget` action; `None` if none may be evicted.
+    fn evict_if_full(&mut self, needed: bool) -> Option<Vec<Action>> {
         if self.entries.len() < self.settings.max_entries {
-            return Ok(Vec::new());
+            return Some(Vec::new());
         }
-        let key = self.entries.eviction_candidate(needed).ok_or(TableFull)?;
+        let key = self.entries.eviction_candidate(needed)?;
         self.entries.remove(key);
         let (interface, ip) = key;
-        Ok(vec![Action::Forget { interface, ip }])
+        Some(vec![Action::Forget { interface, ip }])
     }
 
     fn is_on_link(&self, (interface, ip): Key) -> bool {
@@ -333,16 +318,13 @@ impl NeighborCache {
     }
 }
 
-/// The table is full, and no entry may be evicted.
-struct TableFull;
-
 /// Whether `ip` is a unicast address that a host on the link can have.
 fn can_be_neighbor(ip: IpAddr) -> bool {
     let broadcast = matches!(ip, IpAddr::V4(ip) if ip.is_broadcast());
     !(ip.is_unspecified() || ip.is_multicast() || ip.is_loopback() || broadcast)
 }
 
-const fn solicit_action((interface, ip): Key, unicast: Option<MacAddr>) -> Action {
+const fn solicit((interface, ip): Key, unicast: Option<MacAddr>) -> Action {
     Action::Solicit {
         interface,
         ip,
@@ -355,8 +337,7 @@ const fn neighbor_record((interface, ip): Key, mac: MacAddr) -> NeighborRecord {
 }
 
 impl Settings {
-    /// The time from the first solicitation to [`Action::Unreachable`]: the longest that a packet waits for an absent
-    /// neighbour.
+    /// The time from the first solicitation to [`Action::Unreachable`]: a packet's longest wait for a neighbour.
     pub fn resolution_time(&self) -> Duration {
         self.retransmit_interval / 5
             + self.retransmit_interval * (u32::from(MAX_MULTICAST_SOLICIT) - 1)

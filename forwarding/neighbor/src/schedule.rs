@@ -43,7 +43,6 @@ impl EntryTable {
         Some(entry)
     }
 
-    /// The next entry whose deadline has passed.
     pub(crate) fn next_expired(&self, now: Instant) -> Option<(Key, Entry)> {
         let (_, key) = self.deadlines.first().filter(|(at, _)| *at <= now)?;
         Some((*key, self.get(*key)?))

@@ -1,5 +1,4 @@
-//! Property tests: the cache is bounded, the published copy matches it, and every resolution
-//! terminates.
+//! Property tests: the cache is bounded, the published copy matches it, and every resolution terminates.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

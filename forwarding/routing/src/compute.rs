@@ -52,8 +52,7 @@ pub enum UnresolvedReason {
     GatewayUnresponsive(IpAddr),
 }
 
-/// Computes the FIB of connected and static routes. Pass only usable interfaces, because every given subnet is
-/// installed.
+/// Computes the FIB of connected and static routes. Pass only usable interfaces: every subnet is installed.
 pub fn compute(interfaces: &[ConnectedInterface], statics: &[StaticRoute]) -> ComputedRoutes {
     let mut computed = ComputedRoutes::default();
     for interface in interfaces {

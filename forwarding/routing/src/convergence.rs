@@ -76,7 +76,7 @@ pub enum SweepCause {
 }
 
 impl Convergence {
-    /// When the current hold of stale routes started; `None` if there is none.
+    /// When the current retention of a protocol's stale routes started; `None` if there is none.
     pub const fn hold_started_at(&self) -> Option<Instant> {
         match self {
             Self::Waiting { since, .. } | Self::Settling { since, .. } => Some(*since),
@@ -121,24 +121,18 @@ impl Convergence {
         arrived: usize,
         now: Instant,
     ) -> bool {
-        match (&*self, progress) {
-            (
-                Self::Converged { .. },
-                ConvergenceProgress::Waiting(_) | ConvergenceProgress::Complete { .. },
-            ) => {}
-            (
-                &Self::Waiting { since, .. } | &Self::Settling { since, .. },
-                ConvergenceProgress::Waiting(awaited),
-            ) => {
-                *self = Self::Waiting { since, awaited };
+        let Some(since) = self.hold_started_at() else {
+            return false;
+        };
+        match (progress, &*self) {
+            (ConvergenceProgress::Waiting(awaited), _) => *self = Self::Waiting { since, awaited },
+            (ConvergenceProgress::Complete { routes }, &Self::Settling { quiet_since, .. }) => {
+                let quiet_for = now.saturating_since(quiet_since);
+                return arrived >= routes && quiet_for >= settling_time(origin);
             }
-            (&Self::Waiting { since, .. }, ConvergenceProgress::Complete { .. }) => {
+            (ConvergenceProgress::Complete { .. }, _) => {
                 let quiet_since = now;
                 *self = Self::Settling { since, quiet_since };
-            }
-            (&Self::Settling { quiet_since, .. }, ConvergenceProgress::Complete { routes }) => {
-                return arrived >= routes
-                    && now.saturating_since(quiet_since) >= settling_time(origin);
             }
         }
         false

@@ -7,8 +7,7 @@
 //!                  the other node    tracked and recursive static routes
 //! ```
 //!
-//! Only [`Rib`] has state. The node that runs FRR rebuilds the RIB, and learnt routes are copied to
-//! the other node.
+//! Only [`Rib`] has state. The node that runs FRR rebuilds the RIB, and learnt routes are copied to the other node.
 
 mod compute;
 mod convergence;

@@ -36,20 +36,19 @@ pub fn add_dependent_routes(
 
 fn resolve_dependent_route(
     route: &DependentRoute,
-    one: &Fib,
-    other: &Fib,
+    configured: &Fib,
+    learnt: &Fib,
 ) -> Result<Target, UnresolvedReason> {
     if route.is_gateway_down {
         return Err(UnresolvedReason::GatewayUnresponsive(route.gateway));
     }
-    let covering = one
-        .lookup_in_union(other, route.gateway)
-        .filter(|covering| {
-            // Once installed, this route would be the best match for its own gateway.
-            let is_self_referential = route.prefix.contains(&route.gateway)
-                && route.prefix.prefix_len() >= covering.prefix.prefix_len();
-            covering.prefix.prefix_len() > 0 && !is_self_referential
-        });
+    let covering = configured.lookup_in_union(learnt, route.gateway);
+    let covering = covering.filter(|covering| {
+        // Once installed, this route would be the best match for its own gateway.
+        let is_self_referential = route.prefix.contains(&route.gateway)
+            && route.prefix.prefix_len() >= covering.prefix.prefix_len();
+        covering.prefix.prefix_len() > 0 && !is_self_referential
+    });
     let covering = covering.ok_or(UnresolvedReason::NoRouteToGateway(route.gateway))?;
     let further = |hop: &NextHop| NextHop {
         gateway: hop.gateway.or(Some(route.gateway)),

@@ -1,8 +1,7 @@
 //! The RIB of the node that runs FRR, with route retention during a restart.
 //!
-//! A route is *stale* from the loss of its source (the other node, zebra or its protocol daemon)
-//! until it is advertised again. Stale routes still forward. They are removed only when their
-//! protocol converges or the hold time expires.
+//! A route is *stale* from the loss of its source (the other node, zebra or its protocol daemon) until it is advertised
+//! again. Stale routes still forward. They are removed only when their protocol converges or the hold time expires.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,8 +45,8 @@ pub struct Rib {
     /// The learnt routes that are stale: their source was lost, and they have not been advertised again.
     stale: Fib,
     protocols: BTreeMap<Origin, Convergence>,
-    /// The number of daemon exits per protocol, which identifies the daemon's current incarnation.
-    incarnations: BTreeMap<Origin, u32>,
+    /// The number of daemon exits per protocol. A route with a lower count came from an earlier process.
+    daemon_exits: BTreeMap<Origin, u32>,
     hold_time: Duration,
 }
 
@@ -69,9 +68,8 @@ impl Rib {
 
     /// The number of routes of `origin` that zebra has selected, whether usable or not.
     pub fn selected_route_count(&self, origin: Origin) -> usize {
-        self.selected
-            .as_ref()
-            .map_or(0, |it| it.count_by_origin(origin))
+        let selected = self.selected.as_ref();
+        selected.map_or(0, |it| it.count_by_origin(origin))
     }
 
     /// Whether zebra is connected.
@@ -81,10 +79,8 @@ impl Rib {
 
     /// When the hold time of some protocol's stale routes next expires.
     pub fn next_deadline(&self) -> Option<Instant> {
-        let holds = self
-            .protocols
-            .values()
-            .filter_map(Convergence::hold_started_at);
+        let protocols = self.protocols.values();
+        let holds = protocols.filter_map(Convergence::hold_started_at);
         holds.min().map(|since| since + self.hold_time)
     }
 
@@ -93,8 +89,7 @@ impl Rib {
         match event {
             Event::Configured(configured, hold) => {
                 self.hold_time = hold;
-                self.protocols
-                    .retain(|origin, _| configured.contains(origin));
+                self.protocols.retain(|it, _| configured.contains(it));
                 for origin in configured {
                     let protocol = self.protocols.entry(origin);
                     protocol.or_insert_with(|| Convergence::initial(now));
@@ -112,7 +107,7 @@ impl Rib {
             Event::ZebraDisconnected => self.mark_all_stale(None, now),
             Event::FpmMessages(messages, unix_s) => self.apply_messages(messages, unix_s, now),
             Event::DaemonExited(origin) => {
-                *self.incarnations.entry(origin).or_default() += 1;
+                *self.daemon_exits.entry(origin).or_default() += 1;
                 if let Some(protocol) = self.protocols.get_mut(&origin) {
                     protocol.restart(now);
                 }
@@ -198,9 +193,7 @@ impl Rib {
                         };
                         // This route may only be replacing one whose daemon has exited.
                         let before = selected.get(prefix);
-                        if before
-                            .is_some_and(|it| it.origin != origin && self.is_from_exited_daemon(it))
-                        {
+                        if before.is_some_and(|it| it.origin != origin && self.is_orphaned(it)) {
                             self.withdraw(&mut selected, prefix);
                         }
                         self.install(prefix, selected.insert(prefix, attributes), now);
@@ -215,11 +208,11 @@ impl Rib {
     }
 
     fn incarnation(&self, origin: Origin) -> u32 {
-        self.incarnations.get(&origin).copied().unwrap_or(0)
+        self.daemon_exits.get(&origin).copied().unwrap_or(0)
     }
 
     /// Whether a route came from a daemon that has since exited, while the restarted daemon has not converged.
-    fn is_from_exited_daemon(&self, attributes: &RouteAttributes) -> bool {
+    fn is_orphaned(&self, attributes: &RouteAttributes) -> bool {
         attributes.incarnation < self.incarnation(attributes.origin)
             && self.is_retaining_routes(attributes.origin)
     }
@@ -253,9 +246,8 @@ impl Rib {
         let Some(attributes) = selected.remove(prefix) else {
             return;
         };
-        if self.is_from_exited_daemon(&attributes) {
-            // Zebra withdraws the routes of a daemon that has exited. No neighbour has withdrawn this one, so retain
-            // it.
+        if self.is_orphaned(&attributes) {
+            // Zebra withdraws the routes of a daemon that has exited. Retain them: no neighbour has withdrawn them.
             self.stale.set(prefix, self.learnt.get(prefix).cloned());
         } else if self.stale.get(prefix).is_none() {
             self.learnt.set(prefix, None);

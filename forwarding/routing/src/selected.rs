@@ -46,13 +46,10 @@ impl SelectedRoutes {
 
     /// The number of routes of `origin`, whether usable or not.
     pub(crate) fn count_by_origin(&self, origin: Origin) -> usize {
-        self.routes_per_origin
-            .get(&origin)
-            .map_or(0, |count| *count)
+        self.routes_per_origin.get(&origin).copied().unwrap_or(0)
     }
 
-    /// Sets the timestamp for the routes inserted next. When the second changes, clears the cached paths and unused
-    /// attribute sets.
+    /// Sets the timestamp for the routes inserted next. A new second clears cached paths and unused attributes.
     pub(crate) fn set_time(&mut self, unix_s: u32) {
         if core::mem::replace(&mut self.unix_s, unix_s) != unix_s {
             self.interned.retain(|attributes, path| {
@@ -160,18 +157,13 @@ impl SelectedRoutes {
         let target = match hops {
             None => Target::Blackhole,
             Some(hops) => {
-                let usable = hops
-                    .iter()
-                    .filter_map(|hop| self.to_fib_next_hop(hop, attributes));
+                let usable = hops.iter().filter_map(|hop| self.fib_hop(hop, attributes));
                 let usable: Vec<_> = usable.take(MAX_NEXT_HOPS).collect();
                 (!usable.is_empty()).then_some(Target::Hops(usable))?
             }
         };
-        let path = Path::new(
-            attributes.origin,
-            default_distance(attributes.origin),
-            target,
-        );
+        let origin = attributes.origin;
+        let path = Path::new(origin, default_distance(origin), target);
         Some(Arc::new(path.with_learned_time(self.unix_s)))
     }
 
@@ -186,7 +178,7 @@ impl SelectedRoutes {
 
     /// Converts a next hop from zebra into a FIB next hop; `None` if its interface is unknown or its gateway is of
     /// another address family than the route.
-    fn to_fib_next_hop(&self, hop: &Hop, attributes: &RouteAttributes) -> Option<NextHop> {
+    fn fib_hop(&self, hop: &Hop, attributes: &RouteAttributes) -> Option<NextHop> {
         let gateway = hop.gateway;
         let suits = gateway.is_none_or(|it| it.is_ipv6() == attributes.is_v6);
         suits.then_some(NextHop {

@@ -155,7 +155,7 @@ fn ticks_rounded_up(wait: Duration) -> u64 {
     u64::try_from(wait.as_nanos().div_ceil(TICK.as_nanos())).unwrap_or(u64::MAX)
 }
 
-#[expect(clippy::cast_possible_truncation, reason = "a remainder below BUCKETS")]
+#[expect(clippy::cast_possible_truncation, reason = "a small remainder")]
 const fn bucket_of(tick: u64) -> u32 {
     (tick % BUCKET_COUNT as u64) as u32
 }

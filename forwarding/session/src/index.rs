@@ -15,8 +15,7 @@ pub(crate) struct HashIndex(Box<[Stripe; STRIPE_COUNT]>);
 
 #[derive(Debug)]
 struct Stripe {
-    /// The hash table entries: the hash's upper 32 bits in the upper half and `slot + 1` in the lower, or zero if
-    /// empty.
+    /// Each entry has the hash's upper 32 bits in its upper half and `slot + 1` in the lower, or is zero if empty.
     entries: Box<[u64]>,
     mask: u32,
     used_count: u32,
@@ -25,9 +24,8 @@ struct Stripe {
 #[expect(clippy::indexing_slicing, reason = "one stripe per byte value")]
 impl HashIndex {
     pub(crate) fn new() -> Self {
-        Self(Box::new(core::array::from_fn(|_| {
-            Stripe::new(MIN_STRIPE_LEN)
-        })))
+        let stripes = core::array::from_fn(|_| Stripe::new(MIN_STRIPE_LEN));
+        Self(Box::new(stripes))
     }
 
     /// Loads the first entry that a search for `hash` reads into the CPU cache. Nothing depends on the value, so
@@ -72,7 +70,7 @@ impl Stripe {
     }
 
     fn insert(&mut self, entry: u64) {
-        let mut at = tag_of_entry(entry) & self.mask;
+        let mut at = hash_tag(entry) & self.mask;
         // The load factor leaves empty entries, so this terminates.
         while self.entry_at(at) != 0 {
             at = (at + 1) & self.mask;
@@ -94,7 +92,7 @@ impl Stripe {
             if moved == 0 {
                 break;
             }
-            let displaced_by = at.wrapping_sub(tag_of_entry(moved)) & self.mask;
+            let displaced_by = at.wrapping_sub(hash_tag(moved)) & self.mask;
             if displaced_by >= at.wrapping_sub(hole) & self.mask {
                 self.set_entry(hole, moved);
                 hole = at;
@@ -113,7 +111,7 @@ impl Stripe {
             if entry == 0 {
                 return None;
             }
-            if tag_of_entry(entry) == tag
+            if hash_tag(entry) == tag
                 && let Some(slot) = slot_of_entry(entry)
                 && matches(slot)
             {
@@ -139,12 +137,9 @@ const fn stripe_of(hash: u64) -> usize {
     (hash & 0xff) as usize
 }
 
-const fn hash_tag(hash: u64) -> u32 {
-    (hash >> 32) as u32
-}
-
-const fn tag_of_entry(entry: u64) -> u32 {
-    (entry >> 32) as u32
+/// The upper 32 bits of a key's hash, or of an index entry, which stores them there.
+const fn hash_tag(word: u64) -> u32 {
+    (word >> 32) as u32
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "an entry's lower half")]

@@ -59,10 +59,9 @@ static FIREWALL_SERVICE: LazyLock<Name> = LazyLock::new(|| "<firewall>".into());
 /// The tenant and the service of a flow.
 #[derive(Clone, Copy, Debug)]
 pub struct Classification<'a> {
-    /// The sender's tenant; `None` is the global tenant.
+    /// The sender's tenant (its named group in access policies); `None` is the global tenant.
     pub tenant: Option<&'a Name>,
-    /// The most specific service for the flow's destination and transport. If it denies the flow, no wider service is
-    /// tried.
+    /// The most specific service for the flow's destination and transport. If it denies the flow, no other is tried.
     pub service: Option<ServiceMatch<'a>>,
 }
 
@@ -266,15 +265,13 @@ impl Policy {
         self.service(service).map_or(&[], |it| it.rules.as_slice())
     }
 
-    /// The tenant of a sender: the interface's, or else the one with the most specific member prefix that contains
-    /// `source`.
+    /// The tenant of a sender: the interface's, or else the one with the longest member prefix that contains `source`.
     pub fn tenant<'a>(&'a self, ingress: &PolicyIngress<'a>, source: IpAddr) -> Option<&'a Name> {
-        ingress
-            .tenant
-            .or_else(|| self.tenants.find(ingress.interface, source))
+        let by_source = || self.tenants.find(ingress.interface, source);
+        ingress.tenant.or_else(by_source)
     }
 
-    /// The SLAs that services require of peer paths.
+    /// The limits on latency, jitter and loss that services require of paths to SVR peers.
     pub fn slas(&self) -> impl Iterator<Item = svr::Sla> {
         self.services().filter_map(|service| match &service.route {
             Route::SvrPeers(preference) => preference.sla,

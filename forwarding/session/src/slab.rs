@@ -104,9 +104,8 @@ impl<T> Slab<T> {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
-        (0..)
-            .zip(self.cells.iter())
-            .filter_map(|(at, cell)| Some((at, cell.as_ref()?)))
+        let cells = (0..).zip(self.cells.iter());
+        cells.filter_map(|(at, cell)| Some((at, cell.as_ref()?)))
     }
 }
 

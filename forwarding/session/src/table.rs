@@ -89,7 +89,7 @@ pub struct SessionTransitions {
     pub closed: bool,
 }
 
-/// The owner and epoch with which published session records are stamped.
+/// The node and epoch (its period in the active role) that are written into replicated session records.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct OwnerStamp {
     /// The ID of the local node, which owns the published sessions.
@@ -110,15 +110,15 @@ pub struct SessionTable {
     hasher: ahash::RandomState,
     limits: SessionLimits,
     hosts: hosts::HostSessionCounts,
-    eviction_scans: eviction::EvictionCursors,
+    cursors: eviction::EvictionCursors,
     ownerships: PerGroup<Ownership>,
     digest: Digest,
     accounting: Accounting,
     traffic_scan: TrafficScan,
-    /// Flows that are still to be removed from the fast path.
+    /// Flows that are still to be removed from the XDP and TC maps.
     evicted_flows: Vec<EvictedFlow>,
     nat_collisions: u64,
-    moves_in: u64,
+    transfers_in: u64,
 }
 
 impl SessionTable {
@@ -136,14 +136,14 @@ impl SessionTable {
             accounting: Accounting::new(hasher.clone()),
             traffic_scan: TrafficScan::new(),
             hosts: hosts::HostSessionCounts::new(hasher.clone()),
-            eviction_scans: eviction::EvictionCursors::default(),
+            cursors: eviction::EvictionCursors::default(),
             hasher,
             limits: SessionLimits::with_capacity(limit),
             ownerships: PerGroup::default(),
             digest: Digest::default(),
             evicted_flows: Vec::new(),
             nat_collisions: 0,
-            moves_in: 0,
+            transfers_in: 0,
         }
     }
 
@@ -151,11 +151,11 @@ impl SessionTable {
     #[inline]
     pub fn lookup(&self, key: &FlowKey) -> Option<SessionMatch> {
         let entry = self.key_index.find(self.hash_key(key), |entry| {
-            let (index, direction) = unpack_slot_direction(entry);
+            let (index, direction) = unpack_entry(entry);
             let session = self.sessions.get(index);
             session.is_some_and(|it| it.matches(direction, key))
         })?;
-        let (index, direction) = unpack_slot_direction(entry);
+        let (index, direction) = unpack_entry(entry);
         Some(SessionMatch {
             slot: Slot(index),
             direction,
@@ -198,8 +198,7 @@ impl SessionTable {
         Ok(slot)
     }
 
-    /// Updates a session's counters and state for one packet. `segment` is its TCP segment type, `None` for other
-    /// protocols.
+    /// Updates a session's counters and state for one packet. `segment` is `None` unless it is TCP.
     #[inline]
     pub fn record_packet(
         &mut self,
@@ -241,8 +240,7 @@ impl SessionTable {
         if moves {
             // The offloaded flows have the old next hops and ingress interfaces.
             offload::evict_offloaded(session, &mut self.evicted_flows);
-            self.accounting
-                .update_session(session, |it| it.set_hops(hops, now));
+            self.accounting.update(session, |it| it.set_hops(hops, now));
             self.changes.mark_changed(slot.0);
         }
         moves
@@ -300,9 +298,9 @@ impl SessionTable {
         self.hosts.add(session.original_key().src.ip, 1);
         let index = self.sessions.insert(session);
         self.key_index
-            .insert(forward, pack_slot_direction(index, Direction::Forward));
+            .insert(forward, pack_entry(index, Direction::Forward));
         self.key_index
-            .insert(reverse, pack_slot_direction(index, Direction::Reverse));
+            .insert(reverse, pack_entry(index, Direction::Reverse));
         self.id_index.insert(id, index);
         self.timer_wheel.arm(index, deadline, now);
         Slot(index)
@@ -330,14 +328,15 @@ impl SessionTable {
     }
 }
 
-const fn pack_slot_direction(index: u32, direction: Direction) -> u32 {
+/// The value that the key index stores: a slot index, with the direction in the lowest bit.
+const fn pack_entry(index: u32, direction: Direction) -> u32 {
     match direction {
         Direction::Forward => index << 1,
         Direction::Reverse => index << 1 | 1,
     }
 }
 
-const fn unpack_slot_direction(entry: u32) -> (u32, Direction) {
+const fn unpack_entry(entry: u32) -> (u32, Direction) {
     let direction = if entry & 1 == 0 {
         Direction::Forward
     } else {

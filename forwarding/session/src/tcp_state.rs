@@ -14,8 +14,7 @@
 
 use types::{Direction, TcpState};
 
-/// The kind of a TCP segment, by its flags. PSH, ECE, CWR and URG are ignored, because they do not affect the
-/// connection state.
+/// The kind of a TCP segment, by its flags. PSH, ECE, CWR and URG do not affect the connection state.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum SegmentKind {
     /// A TCP segment with SYN but without ACK.

@@ -1,8 +1,7 @@
 //! Tests that two tables converge after takeovers with unpublished, partly applied or late changes.
 //!
-//! The model allows one takeover at a time; the log needs tens of milliseconds to settle. Two
-//! takeovers within that time can leave a session on one node only, and the digests differ until it
-//! expires.
+//! The model allows one takeover at a time; the log needs tens of milliseconds to settle. Two takeovers within that
+//! time can leave a session on one node only, and the digests differ until it expires.
 
 #![expect(clippy::unwrap_used, reason = "test helpers panic on failure")]
 

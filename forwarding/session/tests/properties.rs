@@ -1,8 +1,7 @@
 //! Property tests of an active and a standby table against a simple model.
 //!
-//! Under any packets, duplicate updates and takeovers: lookups find exactly both directions,
-//! sessions expire on time, the standby holds what was published, and NAT reservations and releases
-//! balance.
+//! Under any packets, duplicate updates and takeovers: lookups find exactly both directions, sessions expire on time,
+//! the standby holds what was published, and NAT reservations and releases balance.
 
 #![expect(clippy::unwrap_used, reason = "test helpers panic on failure")]
 

@@ -24,7 +24,7 @@ pub struct Cipher {
     role: SvrRole,
     send_key: Option<SendKey>,
     receive_keys: Vec<ReceiveKey>,
-    /// Packets sent up to this stamp are refused as replays, because no replay window covers them.
+    /// Packets sent up to this timestamp are refused as replays, because no replay window covers them.
     replay_floor: Option<MessageStamp>,
 }
 
@@ -43,7 +43,7 @@ struct ReceiveKey {
 }
 
 impl Cipher {
-    /// Creates the cipher state, without keys, for the session `uuid` in which this router has the role `end`.
+    /// Creates the cipher state, without keys, for the session `uuid` in which this router has `role`.
     pub const fn new(uuid: u128, role: SvrRole) -> Self {
         Self {
             uuid,
@@ -87,8 +87,7 @@ impl Cipher {
         sending.key.seal(sending.packets_sent, sent_us, packet, out)
     }
 
-    /// Decrypts the packet `sealed` and appends it to `out`, unless it is forged, replayed or was sent before
-    /// `horizon`.
+    /// Decrypts the packet `sealed` and appends it to `out`, unless it is forged, replayed or sent before `horizon`.
     pub fn decrypt(
         &mut self,
         secrets: &[Secret],

@@ -25,12 +25,8 @@ impl HolePunch {
     /// Restarts the timer after a hello was received. `interval` is the peer's hello interval, or `None` if this router
     /// is not behind NAT.
     pub(crate) fn on_hello_received(&mut self, interval: Option<Duration>, now: Instant) {
-        self.schedule = interval.map(|it| {
-            (
-                now + it + HELLO_DELAY_TOLERANCE,
-                now + it + MAX_PUNCH_DURATION,
-            )
-        });
+        let due = interval.map(|it| now + it);
+        self.schedule = due.map(|due| (due + HELLO_DELAY_TOLERANCE, due + MAX_PUNCH_DURATION));
     }
 
     pub(crate) const fn on_hello_sent(&mut self, control: ControlPacket) {

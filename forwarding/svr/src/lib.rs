@@ -1,14 +1,12 @@
-//! Secure vector routing (SVR): tunnel-free sessions between two routers, as state machines without
-//! I/O or clocks.
+//! Secure vector routing (SVR): tunnel-free sessions between two routers, as state machines without I/O or clocks.
 //!
 //! ```text
 //!  client ──► initiator ══ waypoints; metadata until the peer has answered ══► responder ──► server
 //! ```
 //!
-//! [`PeerPath`] tracks the liveness and quality of a path, [`PathPreference`] selects a path, and
-//! [`waypoint`] allocates ports. [`MetadataHandshake`] decides which packets carry metadata, [`SecurityPolicy`]
-//! authenticates it, and [`DuplicationSequence`] numbers duplicated packets. The protocol is specified in
-//! docs/protocol/svr-metadata.md.
+//! [`PeerPath`] tracks the liveness and quality of a path, [`PathPreference`] selects a path, and [`waypoint`]
+//! allocates ports. [`MetadataHandshake`] decides which packets carry metadata, [`SecurityPolicy`] authenticates it,
+//! and [`DuplicationSequence`] numbers duplicated packets. The protocol is specified in docs/protocol/svr-metadata.md.
 
 mod cipher;
 mod hole_punch;

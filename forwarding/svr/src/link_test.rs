@@ -6,7 +6,6 @@ use std::collections::VecDeque;
 use types::Instant;
 use wire::svr::LinkTestProbe;
 
-/// The time between two probes of a link test.
 const PROBE_INTERVAL: Duration = Duration::from_millis(10);
 /// A probe without a reply after this long counts as lost.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -36,14 +35,13 @@ impl MeasuredQuality {
     }
 }
 
-/// The state of the periodic link tests on one path.
 #[derive(Clone, Debug)]
 pub(crate) struct LinkTest {
     interval: Duration,
     probes_per_test: u8,
     started_at: Instant,
     /// The sequence number of the current test's first probe.
-    first_sequence: u32,
+    first_number: u32,
     /// The round-trip time of each probe sent in the current test; `None` until its reply arrives.
     round_trips: Vec<Option<Duration>>,
     /// The number of probes lost in each recent test, newest first.
@@ -55,14 +53,14 @@ impl LinkTest {
     pub(crate) const fn new(
         interval: Duration,
         probes_per_test: u8,
-        first_sequence: u32,
+        first_number: u32,
         now: Instant,
     ) -> Self {
         Self {
             interval,
             probes_per_test,
             started_at: now,
-            first_sequence,
+            first_number,
             round_trips: Vec::new(),
             lost_per_test: VecDeque::new(),
             quality: None,
@@ -95,14 +93,14 @@ impl LinkTest {
         self.started_at += now.saturating_since(self.started_at + PROBE_INTERVAL * index);
         self.round_trips.push(None);
         Some(LinkTestProbe {
-            sequence: self.first_sequence.wrapping_add(index),
+            sequence: self.first_number.wrapping_add(index),
             sent_us: now.as_nanos() / 1_000,
         })
     }
 
     /// Records the reply to `probe`. Returns the round-trip time, or `None` if the probe is not outstanding.
     pub(crate) fn on_reply(&mut self, probe: LinkTestProbe, now: Instant) -> Option<Duration> {
-        let index = probe.sequence.wrapping_sub(self.first_sequence) as usize;
+        let index = probe.sequence.wrapping_sub(self.first_number) as usize;
         let took = (now.as_nanos() / 1_000).checked_sub(probe.sent_us);
         let round_trip = self.round_trips.get_mut(index).filter(|it| it.is_none())?;
         let took = *round_trip.insert(Duration::from_micros(took?));
@@ -119,11 +117,10 @@ impl LinkTest {
     fn finish_test(&mut self, now: Instant) {
         let answers: Vec<_> = self.round_trips.drain(..).flatten().collect();
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-        let answered = count(answers.len());
+        let (probes, answered) = (u32::from(self.probes_per_test), count(answers.len()));
         self.lost_per_test.truncate(LOSS_WINDOW_TESTS - 1);
-        self.lost_per_test
-            .push_front(u32::from(self.probes_per_test) - answered);
-        let sent = u32::from(self.probes_per_test) * count(self.lost_per_test.len());
+        self.lost_per_test.push_front(probes - answered);
+        let sent = probes * count(self.lost_per_test.len());
         let loss = self.lost_per_test.iter().sum::<u32>() * 10_000 / sent;
         let mut quality = self.quality.unwrap_or_default();
         quality.loss = u16::try_from(loss).unwrap_or(u16::MAX);
@@ -134,9 +131,7 @@ impl LinkTest {
             quality.latency = answers.iter().sum::<Duration>() / (2 * answered);
         }
         self.quality = Some(quality);
-        self.first_sequence = self
-            .first_sequence
-            .wrapping_add(self.probes_per_test.into());
+        self.first_number = self.first_number.wrapping_add(probes);
         self.started_at = now.max(self.started_at + self.interval);
     }
 }

@@ -2,7 +2,7 @@
 //! hellos identify the remote node.
 //!
 //! ```text
-//!  Unknown ── BFD up ──► Up ── BFD down ──► Down ── BFD up ──► Held ── hold-down ──► Up
+//!  Unknown ── BFD up ──► Up ── BFD down ──► Down ── BFD up ──► HoldDown ── timer ──► Up
 //!     ▲ │ time ─────────────────────────────▲
 //!     └── another node of the peer takes over: BFD restarts, and the path has not failed
 //! ```
@@ -25,8 +25,7 @@ use crate::plan::PathPlan;
 const BFD_SLOW_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of peer processes whose last hello timestamp is kept for replay detection.
 const MAX_TRACKED_SENDERS: usize = 8;
-/// The size of the replay window for the peer's probes. A probe is still answered if fewer than this many have
-/// overtaken it.
+/// The size of the replay window for the peer's probes. A probe is answered unless this many have overtaken it.
 const PROBE_REPLAY_WINDOW: usize = 32;
 
 /// The liveness status of a path to an SVR peer, which determines whether sessions may use it.
@@ -201,8 +200,7 @@ impl PeerPath {
         known.any(|(it, last)| *it == hello.sender && hello.sent_us <= *last)
     }
 
-    /// Records the peer's probe with timestamp `sent_us`, and returns whether to reply. Each probe is answered at most
-    /// once.
+    /// Records the peer's probe with timestamp `sent_us`, and returns whether to reply: at most once per probe.
     pub fn accept_probe(&mut self, sent_us: u64) -> bool {
         let is_new = self.recent_probe_times.insert(sent_us);
         let oldest = (self.recent_probe_times.len() > PROBE_REPLAY_WINDOW)
@@ -232,10 +230,8 @@ impl PeerPath {
                 self.bfd.handle(bfd::Event::Received(hello.control), now)
             }
             Event::ProbeReply(probe) => {
-                round_trip = self
-                    .link_test
-                    .as_mut()
-                    .and_then(|it| it.on_reply(probe, now));
+                let test = self.link_test.as_mut();
+                round_trip = test.and_then(|it| it.on_reply(probe, now));
                 Vec::new()
             }
             Event::Tick => self.bfd.handle(bfd::Event::Tick, now),
@@ -377,7 +373,7 @@ impl PathState {
 }
 
 fn new_bfd_session(plan: &PathPlan, discriminator: NonZeroU32, now: Instant) -> bfd::Session {
-    let plan = bfd::SessionConfig {
+    let config = bfd::SessionConfig {
         discriminator,
         desired_min_tx: plan.timers.desired_min_tx,
         required_min_rx: plan.timers.required_min_rx,
@@ -387,7 +383,7 @@ fn new_bfd_session(plan: &PathPlan, discriminator: NonZeroU32, now: Instant) -> 
         is_multihop: true,
         seed: discriminator.get().into(),
     };
-    bfd::Session::new(plan, now)
+    bfd::Session::new(config, now)
 }
 
 /// How long the BFD session of a new or restarted path may take to come up before the path counts as down.

@@ -43,11 +43,9 @@ pub enum Resiliency {
     None,
     /// A session leaves a path that is down or exceeds the SLA limits.
     Failover,
-    /// A session leaves a path that is down or exceeds the SLA limits, and also moves whenever a better path is
-    /// available.
+    /// A session leaves a path that is down or exceeds the SLA limits, and also moves whenever there is a better path.
     RevertibleFailover,
-    /// A session leaves a path that is down or exceeds the SLA limits, and its datagrams are duplicated on the next
-    /// best path.
+    /// A session leaves a path that is down or exceeds the SLA limits, and duplicates its datagrams on the next best.
     PacketDuplication,
 }
 

@@ -69,7 +69,7 @@ pub struct PathPlan {
     pub interface: Giid,
     /// The name of the egress interface.
     pub interface_name: Name,
-    /// The local waypoint address.
+    /// The local waypoint address: this router's IP address in packets on the path.
     pub local: IpAddr,
     /// The peer's waypoint address, used until its hellos arrive from another address.
     pub remote: IpAddr,

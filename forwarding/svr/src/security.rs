@@ -34,12 +34,8 @@ impl SecurityPolicy {
             security_id: Some(*id),
             ..*header
         };
-        wire::svr::write(
-            out,
-            &header,
-            attributes,
-            self.encrypts_attributes.then_some((key, iv)),
-        )?;
+        let encryption = self.encrypts_attributes.then_some((key, iv));
+        wire::svr::write(out, &header, attributes, encryption)?;
         out.extend(data);
         key.sign(out, self.signature_time_window(unix_ms));
         Ok(())

@@ -1,10 +1,8 @@
-//! Packet replication and elimination (RFC 8655 §3.2.2.2), with the vector recovery algorithm of
-//! IEEE 802.1CB.
+//! Packet replication and elimination (RFC 8655 §3.2.2.2), with the vector recovery algorithm of IEEE 802.1CB.
 
 use crate::session_handshake::MessageStamp;
 
-/// The size of the duplicate detection window. A copy that arrives later than this many other packets of its session is
-/// discarded.
+/// The size of the duplicate detection window. A copy that this many packets have overtaken is discarded.
 const WINDOW_SIZE: u64 = 1_024;
 
 /// The sequence numbers of one session's duplicated packets, in both directions. They are not replicated.

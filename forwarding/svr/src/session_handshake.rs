@@ -11,8 +11,7 @@
 //!   Resync ◄───────── "enable metadata", or the peer has restarted ──────┘
 //! ```
 //!
-//! A request for metadata proves only that the peer is alive. Only signed metadata about the
-//! session ends a resync.
+//! A request for metadata proves only that the peer is alive. Only signed metadata about the session ends a resync.
 
 mod state;
 
@@ -189,14 +188,12 @@ impl MetadataHandshake {
         self.last_received_at = self.last_received_at.max(at);
     }
 
-    /// Whether a signed message with `stamp` is newer than all earlier ones. The clocks of two machines are never
-    /// compared.
+    /// Whether a signed message with `stamp` is newer than all earlier ones. Two machines' clocks are never compared.
     pub fn is_newest(&self, stamp: MessageStamp) -> bool {
         self.last_message.is_none_or(|last| stamp > last)
     }
 
-    /// Records `stamp`, and returns whether it is newer than all earlier ones. A replay of the message then returns
-    /// `false`.
+    /// Records `stamp`, and returns whether it is newer than all earlier ones. A replay then returns `false`.
     pub fn accept_if_newest(&mut self, stamp: MessageStamp) -> bool {
         let is_news = self.is_newest(stamp);
         self.last_message = self.last_message.max(Some(stamp));
@@ -237,10 +234,10 @@ impl MetadataHandshake {
                 self.enter(State::Probing(due), Some(HealthEvent::Probing))
             }
             Event::Moved => self.enter(State::Opening, None),
-            Event::DatagramSessionMoved => self.enter(
-                State::Moving(RetryState::first(now, INITIAL_RETRY_INTERVAL)),
-                None,
-            ),
+            Event::DatagramSessionMoved => {
+                let retry = RetryState::first(now, INITIAL_RETRY_INTERVAL);
+                self.enter(State::Moving(retry), None)
+            }
             Event::WaypointsAbandoned => self.enter(State::AwaitingMove, None),
             Event::PathDown if self.state != State::AwaitingMove => {
                 self.enter(State::ResponderPathDown, None)
@@ -272,6 +269,7 @@ impl MetadataHandshake {
     }
 
     fn on_sending(&mut self, now: Instant) -> HandshakeOutput {
+        let check = |kind| Some(MetadataMessage::Check(kind));
         let (message, health_event) = match &mut self.state {
             State::Opening | State::Moving(_) | State::Answering | State::Resync(_) => {
                 (Some(MetadataMessage::Context), None)
@@ -282,13 +280,10 @@ impl MetadataHandshake {
             ),
             State::Suspect => {
                 self.state = State::Probing(RetryState::first(now, CHECK_INTERVAL));
-                (
-                    Some(MetadataMessage::Check(HealthCheck::Request)),
-                    Some(HealthEvent::Probing),
-                )
+                (check(HealthCheck::Request), Some(HealthEvent::Probing))
             }
             State::Probing(tries) if tries.next_retry_at <= now => (
-                Some(MetadataMessage::Check(HealthCheck::Retry)),
+                check(HealthCheck::Retry),
                 tries.record_retry(now + CHECK_INTERVAL),
             ),
             State::Active | State::Probing(_) => (None, None),

@@ -1,9 +1,8 @@
 //! Allocates waypoint ports. The initiator's port is even and the responder's odd, so sessions
 //! opened simultaneously from both ends cannot collide.
 //!
-//! The responder's port is derived from the session key. Packets between waypoints thus fall into
-//! the same hash bucket ([`HashBucket`]) as the original packets, and both routers steer them to one
-//! worker without a lookup.
+//! The responder's port is derived from the session key. Packets between waypoints thus fall into the same hash bucket
+//! ([`HashBucket`]) as the original packets, and both routers steer them to one worker without a lookup.
 
 use core::num::NonZeroU32;
 use core::ops::RangeInclusive;
@@ -41,8 +40,7 @@ impl HashBucket {
         WaypointPort::of(context).hash_bucket()
     }
 
-    /// The index of the shard that owns this bucket, out of `shards`. `secret` keeps an attacker from targeting a
-    /// particular shard.
+    /// The index of the shard that owns this bucket, out of `shards`. `secret` hides the mapping from attackers.
     #[inline]
     pub fn shard_index(self, shards: usize, secret: u8) -> usize {
         usize::from(self.0 ^ u16::from(secret)) * shards / usize::from(MIN_WAYPOINT_PORTS / 2)
@@ -76,8 +74,7 @@ impl WaypointPort {
         port.filter(|_| !key.protocol.is_icmp())
     }
 
-    /// Returns this port if it is in `ports`, or else a port of the same hash bucket in that range; `None` if the range
-    /// has none.
+    /// Returns this port if it is in `ports`, or else a port of the same hash bucket in that range, if any.
     pub fn fit_into_range(self, ports: &RangeInclusive<u16>) -> Option<Self> {
         if ports.contains(&self.0) {
             return Some(self);

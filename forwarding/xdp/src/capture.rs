@@ -35,8 +35,7 @@ pub struct Sample<'a> {
     pub is_outbound: bool,
     /// Whether the TC program forwarded the frame, rather than XDP.
     pub is_tc: bool,
-    /// Whether the caller must still apply the capture filter, because it reads deeper into the frame than the BPF
-    /// programs do.
+    /// Whether the caller must still apply the capture filter, because it reads deeper than the BPF programs do.
     pub is_unfiltered: bool,
     /// The frame's length in bytes before truncation.
     pub length: usize,
@@ -76,9 +75,8 @@ impl Capture {
         let room = settings.get_mut(1..=filter.len());
         room.ok_or(LoadError::TableFull(512, "filter instructions"))?
             .copy_from_slice(filter);
-        let [e, f, g, h] = interface
-            .map_or(ANY_INTERFACE, |it| it.slot.into())
-            .to_ne_bytes();
+        let slot = interface.map_or(ANY_INTERFACE, |it| it.slot.into());
+        let [e, f, g, h] = slot.to_ne_bytes();
         // An update is not atomic, so the filter is in place before the snap length enables it.
         for [a, b, c, d] in [[0; 4], snap_length.to_ne_bytes()] {
             settings[0] = [a, b, c, d, e, f, g, h];

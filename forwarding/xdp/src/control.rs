@@ -11,7 +11,8 @@ use types::{Epoch, GroupId, Instant, KernelFence, PerGroup};
 use crate::layout::{CONTROL_WORDS, GATE_WORDS};
 use crate::syscall::mmap_atomic_u64;
 
-/// The epoch fence and configuration generation that the XDP program reads. Clones share the same memory.
+/// The memory that the XDP program reads for every flow: each group's epoch fence, which enables forwarding, and the
+/// configuration generation, a counter that invalidates older flows. Clones share it.
 #[derive(Clone, Copy, Debug)]
 pub struct Control {
     generation: &'static AtomicU64,
@@ -45,8 +46,7 @@ impl Control {
     /// Makes the program forward only flows of `generation`. Packets of all other flows go to their session processors,
     /// which evaluate them again.
     pub fn set_generation(&self, generation: u16) {
-        self.generation
-            .store(u64::from(generation), Ordering::Release);
+        self.generation.store(generation.into(), Ordering::Release);
     }
 
     /// The current configuration generation; see [`Control::set_generation`].

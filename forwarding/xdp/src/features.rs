@@ -39,12 +39,9 @@ pub struct XdpFeatures {
 /// Queries a device's XDP features through the generic netlink family `netdev`. Fails before Linux 6.3.
 pub fn xdp_features(ifindex: u32) -> io::Result<XdpFeatures> {
     let kernel = open_netlink(SockProtocol::NetlinkGeneric)?;
-    let family = query_attribute(
-        &kernel,
-        (GENL_ID_CTRL, CTRL_CMD_GETFAMILY),
-        (CTRL_ATTR_FAMILY_NAME, b"netdev\0"),
-        CTRL_ATTR_FAMILY_ID,
-    )?;
+    let command = (GENL_ID_CTRL, CTRL_CMD_GETFAMILY);
+    let name = (CTRL_ATTR_FAMILY_NAME, &b"netdev\0"[..]);
+    let family = query_attribute(&kernel, command, name, CTRL_ATTR_FAMILY_ID)?;
     let family = u16::try_from(family).map_err(io::Error::other)?;
     let device = (NETDEV_A_DEV_IFINDEX, &ifindex.to_ne_bytes()[..]);
     let command = (family, NETDEV_CMD_DEV_GET);
@@ -76,7 +73,6 @@ pub fn has_shaper(ifindex: u32) -> io::Result<bool> {
 
 fn open_netlink(protocol: SockProtocol) -> io::Result<OwnedFd> {
     let (family, kind) = (AddressFamily::Netlink, SockType::Raw);
-
     let kernel = socket(family, kind, SockFlag::SOCK_CLOEXEC, protocol)?;
     setsockopt(&kernel, sockopt::ReceiveTimeout, &TimeVal::seconds(1))?;
     Ok(kernel)
@@ -145,13 +141,11 @@ fn find_attribute(mut attributes: &[u8], wanted: u16) -> Option<&[u8]> {
 }
 
 fn read_u16(bytes: &[u8], at: usize) -> Option<u16> {
-    let bytes = bytes.get(at..)?.first_chunk()?;
-    Some(u16::from_ne_bytes(*bytes))
+    Some(u16::from_ne_bytes(*bytes.get(at..)?.first_chunk()?))
 }
 
 fn read_u32(bytes: &[u8], at: usize) -> Option<u32> {
-    let bytes = bytes.get(at..)?.first_chunk()?;
-    Some(u32::from_ne_bytes(*bytes))
+    Some(u32::from_ne_bytes(*bytes.get(at..)?.first_chunk()?))
 }
 
 #[cfg(test)]

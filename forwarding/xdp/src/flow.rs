@@ -47,8 +47,7 @@ pub struct Usage {
     pub packets: u64,
     /// The number of bytes forwarded, including IP headers.
     pub bytes: u64,
-    /// The time since the last packet; `None` before the first. It is accurate to about a millisecond plus one kernel
-    /// tick.
+    /// The time since the last packet; `None` before the first. Accurate to about 1 ms plus one kernel tick.
     pub idle: Option<Duration>,
 }
 
@@ -58,7 +57,6 @@ pub(crate) enum EncodedFlow {
     V6(Key6, Flow6),
 }
 
-/// A flow key, encoded for the IPv4 or the IPv6 map.
 #[derive(Clone, Copy)]
 pub(crate) enum EncodedKey {
     V4(Key4),
@@ -112,14 +110,12 @@ impl Flow {
         };
         let key = EncodedKey::new(self.ingress, &self.ingress_key)?;
         match (key, EncodedKey::new(self.ingress, &self.egress_key)?) {
-            (EncodedKey::V4(key), EncodedKey::V4(egress)) => Some(EncodedFlow::V4(
-                key,
-                Flow4::new(&key, head, egress.addresses),
-            )),
-            (EncodedKey::V6(key), EncodedKey::V6(egress)) => Some(EncodedFlow::V6(
-                key,
-                Flow6::new(&key, head, egress.addresses),
-            )),
+            (EncodedKey::V4(key), EncodedKey::V4(out)) => {
+                Some(EncodedFlow::V4(key, Flow4::new(&key, head, out.addresses)))
+            }
+            (EncodedKey::V6(key), EncodedKey::V6(out)) => {
+                Some(EncodedFlow::V6(key, Flow6::new(&key, head, out.addresses)))
+            }
             (EncodedKey::V4(_), EncodedKey::V6(_)) | (EncodedKey::V6(_), EncodedKey::V4(_)) => None,
         }
     }

@@ -49,8 +49,7 @@ impl InnerMaps {
 }
 
 impl<K: PlainData, V: PlainData> FlowTable<K, V> {
-    /// Creates the table in the array of maps `outer_map`. The kernel checks the sizes of `K` and `V` against the
-    /// program's.
+    /// Creates the table in the array of maps `outer_map`. The kernel checks the sizes of `K` and `V`.
     pub(crate) fn new(name: &'static str, outer_map: OwnedFd, capacity: u32) -> io::Result<Self> {
         let current = create_hash_map::<K, V>(name, capacity)?;
         set_inner_map(outer_map.as_fd(), CURRENT_MAP_INDEX, Some(current.as_fd()))?;
@@ -74,7 +73,6 @@ impl<K: PlainData, V: PlainData> FlowTable<K, V> {
             .transpose()
     }
 
-    /// Removes a flow and returns it.
     pub(crate) fn take(&self, key: &K) -> io::Result<Option<V>> {
         let maps = self.maps.read();
         let mut maps = maps.newest_first();
@@ -126,12 +124,9 @@ impl<K: PlainData, V: PlainData> FlowTable<K, V> {
         let old = self.maps.read().current.try_clone()?;
         let new = create_hash_map::<K, V>(self.name, capacity)?;
         self.maps.write().previous = Some(old.try_clone()?);
-        set_inner_map(
-            self.outer_map.as_fd(),
-            PREVIOUS_MAP_INDEX,
-            Some(old.as_fd()),
-        )?;
-        set_inner_map(self.outer_map.as_fd(), CURRENT_MAP_INDEX, Some(new.as_fd()))?;
+        let outer = self.outer_map.as_fd();
+        set_inner_map(outer, PREVIOUS_MAP_INDEX, Some(old.as_fd()))?;
+        set_inner_map(outer, CURRENT_MAP_INDEX, Some(new.as_fd()))?;
         {
             let mut maps = self.maps.write();
             (maps.current, maps.capacity) = (new, capacity);
@@ -148,7 +143,7 @@ impl<K: PlainData, V: PlainData> FlowTable<K, V> {
                 RwLockWriteGuard::unlock_fair(maps);
             }
         });
-        set_inner_map(self.outer_map.as_fd(), PREVIOUS_MAP_INDEX, None)?;
+        set_inner_map(outer, PREVIOUS_MAP_INDEX, None)?;
         self.maps.write().previous = None;
         moved
     }

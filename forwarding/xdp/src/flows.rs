@@ -34,13 +34,11 @@ pub struct FlowsError {
     pub cause: io::Error,
 }
 
-/// A buffered writer for the flow maps. Changes take effect by the next [`Flows::flush`], in the order in which they
-/// were made.
+/// A buffered writer for the flow maps. Changes take effect by the next [`Flows::flush`], in their original order.
 #[derive(Debug)]
 pub struct Flows {
     ipv4: FlowMap<Key4, Flow4>,
     ipv6: FlowMap<Key6, Flow6>,
-    /// The BPF program that evicts flows in bulk.
     evict_program: Arc<OwnedFd>,
 }
 
@@ -58,7 +56,6 @@ impl Flows {
         })
     }
 
-    /// Creates another writer for the same tables.
     pub(crate) fn new_writer(&self) -> Self {
         Self {
             ipv4: FlowMap::new(Arc::clone(&self.ipv4.table)),
@@ -110,9 +107,7 @@ impl Flows {
     pub fn take(&mut self, flows: &[(InterfaceSlot, FlowKey)]) -> Vec<Usage> {
         let mut usages = Vec::with_capacity(flows.len());
         for batch in flows.chunks(EVICT_BATCH_SIZE) {
-            let keys = batch
-                .iter()
-                .map(|(ingress, key)| EncodedKey::new(*ingress, key));
+            let keys = batch.iter().map(|(slot, key)| EncodedKey::new(*slot, key));
             let together = (batch.len() >= MIN_BULK_EVICTION).then(|| self.take_many(keys.clone()));
             match together {
                 Some(Ok(taken)) => usages.extend(taken),
@@ -131,10 +126,8 @@ impl Flows {
             None => None,
         };
         let it = head.unwrap_or_default();
-        Ok(decode_usage(
-            (it.packets, it.bytes, it.last_seen),
-            monotonic_ns()?,
-        ))
+        let now = monotonic_ns()?;
+        Ok(decode_usage((it.packets, it.bytes, it.last_seen), now))
     }
 
     fn take_many(
@@ -217,8 +210,7 @@ fn decode_usage((packets, bytes, seen): (u64, u64, u32), now: u64) -> Usage {
 #[derive(Debug)]
 struct FlowMap<K, V> {
     table: Arc<FlowTable<K, V>>,
-    /// The keys and values of pending insertions. To keep changes in order, either this or `pending_removals` is always
-    /// empty.
+    /// The keys and values of pending insertions. To keep their order, this or `pending_removals` is always empty.
     pending_puts: (Vec<K>, Vec<V>),
     pending_removals: Vec<K>,
     write_error: Option<FlowsError>,

@@ -64,27 +64,27 @@ impl Interfaces {
     }
 
     /// Frees an interface's slot. The caller must start a new configuration generation.
-    pub fn remove(&mut self, place: InterfaceSlot) {
-        self.enable_hooks(place, []);
-        self.free_slots.push_back(place.slot);
+    pub fn remove(&mut self, interface: InterfaceSlot) {
+        self.enable_hooks(interface, []);
+        self.free_slots.push_back(interface.slot);
     }
 
-    /// Selects the hooks that forward frames from `place`, and ends a [stall](Self::is_stalled).
-    pub fn enable_hooks(&self, place: InterfaceSlot, modes: impl IntoIterator<Item = Mode>) {
+    /// Selects the hooks that forward frames from `interface`, and ends a [stall](Self::is_stalled).
+    pub fn enable_hooks(&self, interface: InterfaceSlot, modes: impl IntoIterator<Item = Mode>) {
         let bits = modes.into_iter().map(|mode| match mode {
             Mode::Driver => HOOK_NATIVE,
             Mode::Generic => HOOK_GENERIC,
             Mode::Tc => HOOK_TC,
         });
-        if let Some([hooks, missed]) = self.states.get(usize::from(place.slot)) {
+        if let Some([hooks, missed]) = self.states.get(usize::from(interface.slot)) {
             hooks.store(bits.fold(0, |all, bit| all | bit), Ordering::Relaxed);
             missed.store(0, Ordering::Relaxed);
         }
     }
 
-    /// Whether the socket filter has stopped claiming frames, because the TC program no longer runs.
-    pub fn is_stalled(&self, place: InterfaceSlot) -> bool {
-        let state = self.states.get(usize::from(place.slot));
+    /// Whether the socket filter has stopped leaving frames to the TC program, because that no longer runs.
+    pub fn is_stalled(&self, interface: InterfaceSlot) -> bool {
+        let state = self.states.get(usize::from(interface.slot));
         state.is_some_and(|[_, missed]| missed.load(Ordering::Relaxed) >= MAX_TC_MISSED_FRAMES)
     }
 
@@ -98,11 +98,10 @@ impl Interfaces {
     }
 
     /// The counters of an interface, summed over all CPUs.
-    pub fn traffic(&self, place: InterfaceSlot) -> Result<Traffic, LoadError> {
+    pub fn traffic(&self, interface: InterfaceSlot) -> Result<Traffic, LoadError> {
         let mut sum = Traffic::default();
-        for [rx_packets, rx_bytes, tx_packets, tx_bytes] in
-            self.traffic.get(&place.slot.into(), 0)?.iter()
-        {
+        let per_cpu = self.traffic.get(&interface.slot.into(), 0)?;
+        for [rx_packets, rx_bytes, tx_packets, tx_bytes] in per_cpu.iter() {
             sum.rx_packets += rx_packets;
             sum.rx_bytes += rx_bytes;
             sum.tx_packets += tx_packets;

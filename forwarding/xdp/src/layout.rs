@@ -19,8 +19,7 @@ pub(crate) const HOOK_GENERIC: u32 = 2;
 pub(crate) const HOOK_TC: u32 = 4;
 pub(crate) const MAX_TC_MISSED_FRAMES: u32 = 8;
 
-/// The key of a flow map, with an address type `A`; mirrors the BPF `struct key`. Ports and addresses are in network
-/// order.
+/// The BPF `struct key` of a flow map, with an address type `A`. Ports and addresses are in network order.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[repr(C)]
 pub(crate) struct RawKey<A> {
@@ -126,8 +125,7 @@ where
     }
 }
 
-/// An interface's `AF_XDP` redirect entry: its device's first socket index and the accepted MAC addresses; mirrors
-/// `struct row`.
+/// An interface's `AF_XDP` redirect (BPF `struct row`): its device's first socket and the accepted MAC addresses.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[repr(C)]
 pub(crate) struct XskRedirect {

@@ -37,7 +37,7 @@ pub struct Program {
     tc_links: BTreeMap<u32, SchedClassifierLinkId>,
     xsk_sockets: XskMap<MapData>,
     /// The index of each device's first socket in `xsk_sockets`, by ifindex.
-    first_socket_indexes: BTreeMap<u32, u32>,
+    first_sockets: BTreeMap<u32, u32>,
     xsk_redirects: HashMap<MapData, [u32; 2], XskRedirect>,
 }
 
@@ -73,7 +73,7 @@ impl Program {
                 take_map(&mut ebpf, "trunks")?,
             )?,
             xsk_sockets: take_map(&mut ebpf, "processors")?,
-            first_socket_indexes: BTreeMap::new(),
+            first_sockets: BTreeMap::new(),
             xsk_redirects: take_map(&mut ebpf, "rows")?,
             flows,
             xdp_links: BTreeMap::new(),
@@ -96,9 +96,9 @@ impl Program {
     /// Attaches one hook to a device, and adds an untagged interface that uses it.
     pub fn attach(&mut self, ifindex: u32, mode: Mode) -> Result<InterfaceSlot, LoadError> {
         self.attach_hook(ifindex, mode)?;
-        let place = self.interfaces.add(ifindex, VlanId::UNTAGGED)?;
-        self.interfaces.enable_hooks(place, [mode]);
-        Ok(place)
+        let slot = self.interfaces.add(ifindex, VlanId::UNTAGGED)?;
+        self.interfaces.enable_hooks(slot, [mode]);
+        Ok(slot)
     }
 
     /// Attaches one hook to a device. [`Mode::Tc`] replaces an earlier attachment, and also needs [`Program::attach_socket_filter`].
@@ -146,37 +146,37 @@ impl Program {
     /// Sends an interface's unmatched frames for `macs` to the device's `AF_XDP` sockets.
     pub fn redirect_to_xsk(
         &mut self,
-        place: InterfaceSlot,
+        slot: InterfaceSlot,
         macs: [MacAddr; 3],
     ) -> Result<(), LoadError> {
         let row = XskRedirect {
-            first_socket: self.first_socket_index(place.ifindex)?,
+            first_socket: self.first_socket_index(slot.ifindex)?,
             macs: macs.map(|mac| mac.0),
             unused: 0,
         };
-        Ok(self.xsk_redirects.insert(xsk_redirect_key(place), row, 0)?)
+        Ok(self.xsk_redirects.insert(xsk_redirect_key(slot), row, 0)?)
     }
 
     /// Stops redirecting an interface's frames to the `AF_XDP` sockets, undoing [`Program::redirect_to_xsk`].
-    pub fn stop_xsk_redirect(&mut self, place: InterfaceSlot) {
-        let _absent = self.xsk_redirects.remove(&xsk_redirect_key(place));
+    pub fn stop_xsk_redirect(&mut self, slot: InterfaceSlot) {
+        let _absent = self.xsk_redirects.remove(&xsk_redirect_key(slot));
     }
 
     fn first_socket_index(&mut self, ifindex: u32) -> Result<u32, LoadError> {
-        if let Some(first) = self.first_socket_indexes.get(&ifindex) {
+        if let Some(first) = self.first_sockets.get(&ifindex) {
             return Ok(*first);
         }
         let mut all = (0..u32::from(MAX_XSK_DEVICES)).map(|row| row * u32::from(MAX_XSK_QUEUES));
-        let taken = &self.first_socket_indexes;
+        let taken = &self.first_sockets;
         let free = all.find(|first| taken.values().all(|it| it != first));
         let first = free.ok_or(LoadError::TableFull(MAX_XSK_DEVICES, "devices with AF_XDP"))?;
-        self.first_socket_indexes.insert(ifindex, first);
+        self.first_sockets.insert(ifindex, first);
         Ok(first)
     }
 
     /// Detaches all hooks from a device.
     pub fn detach(&mut self, ifindex: u32) -> Result<(), LoadError> {
-        self.first_socket_indexes.remove(&ifindex);
+        self.first_sockets.remove(&ifindex);
         self.detach_tc(ifindex)?;
         if let Some(link) = self.xdp_links.remove(&ifindex) {
             find_program::<Xdp>(&mut self.ebpf, FAST_PATH_PROGRAM)?.detach(link)?;
@@ -205,18 +205,16 @@ impl Program {
     }
 }
 
-fn xsk_redirect_key(place: InterfaceSlot) -> [u32; 2] {
-    [place.ifindex, place.vlan.0.into()]
+fn xsk_redirect_key(slot: InterfaceSlot) -> [u32; 2] {
+    [slot.ifindex, slot.vlan.0.into()]
 }
 
 fn find_program<'e, P>(ebpf: &'e mut Ebpf, name: &'static str) -> Result<&'e mut P, LoadError>
 where
     &'e mut P: TryFrom<&'e mut aya::programs::Program, Error = ProgramError>,
 {
-    let program = ebpf
-        .program_mut(name)
-        .ok_or(LoadError::MissingFromObject(name))?;
-    Ok(program.try_into()?)
+    let missing = LoadError::MissingFromObject(name);
+    Ok(ebpf.program_mut(name).ok_or(missing)?.try_into()?)
 }
 
 /// Takes the map `name` from the loaded object, checking that its key and value sizes match `M`.
@@ -224,8 +222,6 @@ fn take_map<M>(ebpf: &mut Ebpf, name: &'static str) -> Result<M, LoadError>
 where
     M: TryFrom<aya::maps::Map, Error = MapError>,
 {
-    let map = ebpf
-        .take_map(name)
-        .ok_or(LoadError::MissingFromObject(name))?;
-    Ok(map.try_into()?)
+    let missing = LoadError::MissingFromObject(name);
+    Ok(ebpf.take_map(name).ok_or(missing)?.try_into()?)
 }

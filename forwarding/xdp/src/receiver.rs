@@ -28,7 +28,7 @@ use crate::control::monotonic_ns;
 /// The size in bytes of a UMEM chunk. The kernel reserves the first 256 as XDP headroom.
 const CHUNK_SIZE: usize = 2_048;
 /// The size of the completion ring. Nothing is transmitted, but the kernel requires the ring.
-const COMPLETION_RING_SIZE: u32 = 1;
+const COMPLETION_SIZE: u32 = 1;
 
 /// Selects a ring's producer index in [`Ring::counter`]; `CONSUMER` selects the consumer index.
 const PRODUCER: usize = 0;
@@ -96,15 +96,11 @@ impl<T: Copy> Ring<T> {
     ) -> io::Result<Self> {
         let to_usize = |offset: u64| usize::try_from(offset).map_err(io::Error::other);
         let first = to_usize(offset.desc)?;
-        let offsets = [
-            to_usize(offset.producer)?,
-            to_usize(offset.consumer)?,
-            first,
-        ];
+        let (producer, consumer) = (to_usize(offset.producer)?, to_usize(offset.consumer)?);
         let elements = usize::try_from(size).map_err(io::Error::other)? * size_of::<T>();
         let ring = Self {
             mapping: Mapping::map_ring(socket, first + elements, at)?,
-            offsets,
+            offsets: [producer, consumer, first],
             size,
             element: std::marker::PhantomData,
         };
@@ -117,10 +113,8 @@ impl<T: Copy> Ring<T> {
     /// The ring's [`PRODUCER`] or [`CONSUMER`] index, as selected by `which`.
     fn counter(&self, which: usize) -> Option<&AtomicU32> {
         let offset = *self.offsets.get(which)?;
-        let counter = self
-            .mapping
-            .pointer_at(offset, size_of::<AtomicU32>())?
-            .cast();
+        let pointer = self.mapping.pointer_at(offset, size_of::<AtomicU32>())?;
+        let counter = pointer.cast();
         if !counter.is_aligned() {
             return None;
         }
@@ -158,8 +152,7 @@ impl<T: Copy> Ring<T> {
         }
     }
 
-    /// Advances the producer index, which publishes the written elements, or the consumer index, which releases the
-    /// read ones.
+    /// Advances the producer index to publish written elements, or the consumer index to release read ones.
     fn store_index(&mut self, which: usize, index: u32) {
         if let Some(counter) = self.counter(which) {
             counter.store(index, Ordering::Release);
@@ -190,8 +183,7 @@ impl Receiver {
         check_result(socket)?;
         // SAFETY: the descriptor was just opened, and has no other owner.
         let socket = unsafe { OwnedFd::from_raw_fd(socket) };
-        // The kernel publishes a received frame before it releases the frame's fill ring entry, so that ring needs
-        // spare entries.
+        // The kernel publishes a frame before it releases its fill ring entry, so that ring needs spare entries.
         let fill_ring_size = frames.saturating_mul(2);
         let chunks = usize::try_from(frames).map_err(io::Error::other)?;
         let memory = Mapping::anonymous(chunks * CHUNK_SIZE)?;
@@ -203,11 +195,7 @@ impl Receiver {
         };
         set_option(&socket, libc::XDP_UMEM_REG, &description)?;
         set_option(&socket, libc::XDP_UMEM_FILL_RING, &fill_ring_size)?;
-        set_option(
-            &socket,
-            libc::XDP_UMEM_COMPLETION_RING,
-            &COMPLETION_RING_SIZE,
-        )?;
+        set_option(&socket, libc::XDP_UMEM_COMPLETION_RING, &COMPLETION_SIZE)?;
         set_option(&socket, libc::XDP_RX_RING, &frames)?;
         let offsets = read_mmap_offsets(&socket)?;
         let fill = libc::off_t::try_from(libc::XDP_UMEM_PGOFF_FILL_RING);
@@ -236,14 +224,9 @@ impl Receiver {
             sxdp_queue_id: queue,
             sxdp_shared_umem_fd: 0,
         };
+        let (socket, length) = (self.socket.as_raw_fd(), socklen_of::<libc::sockaddr_xdp>());
         // SAFETY: the pointer and the length describe `address`, which outlives the call.
-        check_result(unsafe {
-            libc::bind(
-                self.socket.as_raw_fd(),
-                (&raw const address).cast(),
-                socklen_of::<libc::sockaddr_xdp>(),
-            )
-        })
+        check_result(unsafe { libc::bind(socket, (&raw const address).cast(), length) })
     }
 
     /// Passes the pending frames to `take` until it returns `false`; that frame and the later ones stay queued. Returns
@@ -329,30 +312,18 @@ fn read_mmap_offsets(socket: &OwnedFd) -> io::Result<libc::xdp_mmap_offsets> {
 }
 
 fn set_option<T>(socket: &OwnedFd, name: c_int, value: &T) -> io::Result<()> {
+    let (socket, pointer) = (socket.as_raw_fd(), std::ptr::from_ref(value).cast());
     // SAFETY: the pointer and the length describe `value`, which outlives the call.
     check_result(unsafe {
-        libc::setsockopt(
-            socket.as_raw_fd(),
-            libc::SOL_XDP,
-            name,
-            std::ptr::from_ref(value).cast(),
-            socklen_of::<T>(),
-        )
+        libc::setsockopt(socket, libc::SOL_XDP, name, pointer, socklen_of::<T>())
     })
 }
 
 fn get_option<T>(socket: &OwnedFd, name: c_int, value: &mut T) -> io::Result<()> {
     let mut length = socklen_of::<T>();
+    let (socket, pointer) = (socket.as_raw_fd(), std::ptr::from_mut(value).cast());
     // SAFETY: the pointers describe `value`, for which any bit pattern is valid, and its length; both outlive the call.
-    check_result(unsafe {
-        libc::getsockopt(
-            socket.as_raw_fd(),
-            libc::SOL_XDP,
-            name,
-            std::ptr::from_mut(value).cast(),
-            &raw mut length,
-        )
-    })
+    check_result(unsafe { libc::getsockopt(socket, libc::SOL_XDP, name, pointer, &raw mut length) })
 }
 
 fn check_result(result: c_int) -> io::Result<()> {

@@ -12,7 +12,7 @@ use crate::error::LoadError;
 pub(crate) const TC_PROGRAM_NAME: &str = "tandem_tc";
 
 /// Attaches `program` to TC ingress before all other programs, because it must see every frame that the socket filter
-/// claims.
+/// withholds from user space.
 pub(crate) fn attach(
     program: &mut SchedClassifier,
     ifindex: u32,

@@ -375,7 +375,7 @@ fn flow_changes_apply_in_order_and_a_full_map_is_reported() {
 }
 
 #[test]
-fn sweep_removes_flows_of_other_generations() {
+fn sweep_removes_flows_of_other_configuration_generations() {
     let mut bench = FastPathBench::new();
     let spec = sample_udp_packet();
     let (frame, key) = (spec.frame(), spec.key());

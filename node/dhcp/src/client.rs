@@ -17,8 +17,7 @@ use crate::datagram::{BROADCAST, OutgoingMessage};
 const FIRST_RETRY_MS: u64 = 2_000;
 /// How often the retransmission delay may double. With a lease, it grows to 64 s.
 const MAX_RETRY_DOUBLINGS: u32 = 5;
-/// The longest retransmission delay without a lease. It is short, because the site may be offline until a server
-/// replies.
+/// The longest retransmission delay without a lease. It is short, as the site may be offline until a reply.
 const MAX_DISCOVER_RETRY_MS: u64 = 6_000;
 /// Unanswered requests after which the client abandons an offer.
 const MAX_REQUEST_ATTEMPTS: u32 = 2;
@@ -144,9 +143,8 @@ impl Client {
         let limit_ms = lease.map_or(MAX_DISCOVER_RETRY_MS, |it| {
             (it.expires_ms.saturating_sub(now_ms) / 2).max(FIRST_RETRY_MS)
         });
-        self.retry_delay_ms = (FIRST_RETRY_MS << self.attempts.min(MAX_RETRY_DOUBLINGS))
-            .min(limit_ms)
-            + u64::from(random % 1_000);
+        let backoff_ms = FIRST_RETRY_MS << self.attempts.min(MAX_RETRY_DOUBLINGS);
+        self.retry_delay_ms = backoff_ms.min(limit_ms) + u64::from(random % 1_000);
         self.attempts += 1;
 
         let kind = if state == ClientState::Selecting {
@@ -156,10 +154,8 @@ impl Client {
         };
         let mut message = Message::new(kind, self.xid, self.mac);
         message.set(option::CLIENT_ID, self.id.clone());
-        message.set(
-            option::PARAMETER_LIST,
-            [option::SUBNET_MASK, option::ROUTER, option::DOMAIN_SERVER],
-        );
+        let wanted = [option::SUBNET_MASK, option::ROUTER, option::DOMAIN_SERVER];
+        message.set(option::PARAMETER_LIST, wanted);
         if let ClientState::Requesting { address, server } = state {
             message.set(option::REQUESTED_ADDRESS, address.octets());
             message.set(option::SERVER_ID, server.octets());
@@ -168,9 +164,8 @@ impl Client {
         } else if let Some(expired) = last {
             message.set(option::REQUESTED_ADDRESS, expired.address.addr().octets());
         }
-        let dst = lease
-            .filter(|_| state == ClientState::Renewing)
-            .map_or(BROADCAST, |it| (it.next_hop, it.server));
+        let renewed = lease.filter(|_| state == ClientState::Renewing);
+        let dst = renewed.map_or(BROADCAST, |it| (it.next_hop, it.server));
         Some(OutgoingMessage {
             src: SocketAddrV4::new(message.ciaddr, CLIENT_PORT),
             dst,

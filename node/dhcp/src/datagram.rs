@@ -28,9 +28,8 @@ impl IncomingMessage {
         else {
             return None;
         };
-        let payload = frame
-            .get(ip.layout.l4 + wire::udp::HEADER_LEN..)?
-            .get(..payload_len.into())?;
+        let start = ip.layout.l4 + wire::udp::HEADER_LEN;
+        let payload = frame.get(start..)?.get(..payload_len.into())?;
         let IpAddr::V4(src) = ip.src else { return None };
         let message = Message::parse(payload)?;
         let is_host = message.chaddr != MacAddr::ZERO && !message.chaddr.is_group();

@@ -30,8 +30,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// dnsmasq counts as hung after this many unanswered health queries. A stall of the whole node counts as only one.
 const MAX_HEALTH_QUERIES: u32 = 16;
 const HEALTH_QUERY_TIMEOUT: Duration = Duration::from_millis(250);
-/// Host names that are never published in DNS for a DHCP client, which would otherwise receive the traffic of other
-/// hosts.
+/// Host names that are never published in DNS for a DHCP client, which would then get other hosts' traffic.
 const RESERVED_HOST_NAMES: [&str; 3] = ["wpad", "isatap", "localhost"];
 
 const SUPERVISOR_POLICY: DaemonPolicy = DaemonPolicy {
@@ -39,11 +38,8 @@ const SUPERVISOR_POLICY: DaemonPolicy = DaemonPolicy {
     // dnsmasq logs each change of the hosts file.
     log_filter: |line| {
         let message = line.split_once(": ").map_or(line, |(_, message)| message);
-        Some(if line.contains(HOSTS_DIRECTORY) {
-            ""
-        } else {
-            message
-        })
+        let is_hosts_change = line.contains(HOSTS_DIRECTORY);
+        Some(if is_hosts_change { "" } else { message })
     },
     log_failure: |message, again_in| tracing::warn!(?again_in, "{message}"),
 };
@@ -66,14 +62,13 @@ pub(crate) struct Forwarder<N: DnsNetwork> {
     daemon: Supervisor,
     instance: Option<DnsmasqInstance<N::Port>>,
     health: DnsmasqHealth,
-    resolver_monitor: ResolverMonitor,
+    monitor: ResolverMonitor,
     /// When the upstream resolvers are next checked; `None` if no DNS forwarder is configured.
     resolver_check_at: Option<Instant>,
     /// Whether this node was active and dnsmasq healthy at the last check of the upstream resolvers.
     can_reach_resolvers: bool,
 }
 
-/// The state of one dnsmasq process.
 struct DnsmasqInstance<P> {
     link: DnsmasqLink<P>,
     configuration: String,
@@ -104,11 +99,8 @@ impl<N: DnsNetwork> Actor for Forwarder<N> {
 
     fn deadline(&self) -> Option<Instant> {
         let check_at = self.instance.as_ref().map(|it| it.health_check_at);
-        let all = [
-            Some(self.resolver_check_at?),
-            check_at,
-            self.daemon.next_start_at(),
-        ];
+        let start_at = self.daemon.next_start_at();
+        let all = [Some(self.resolver_check_at?), check_at, start_at];
         all.into_iter().flatten().min()
     }
 
@@ -141,12 +133,11 @@ impl<N: DnsNetwork> Actor for Forwarder<N> {
                 }
             }
         }
+        let has_answer = || self.monitor.has_answer();
         self.status.send_if_changed(DnsStatus {
             error: self.health.fault.clone(),
-            resolver_error: self.resolver_monitor.fault(),
-            has_resolver_answered: self
-                .can_reach_resolvers
-                .then(|| self.resolver_monitor.has_answer()),
+            resolver_error: self.monitor.fault(),
+            has_resolver_answered: self.can_reach_resolvers.then(has_answer),
         });
     }
 }
@@ -163,7 +154,7 @@ impl<N: DnsNetwork> Forwarder<N> {
             daemon: Supervisor::new("dnsmasq".to_owned(), SUPERVISOR_POLICY, clock),
             instance: None,
             health: DnsmasqHealth::default(),
-            resolver_monitor: ResolverMonitor::default(),
+            monitor: ResolverMonitor::default(),
             resolver_check_at: None,
             can_reach_resolvers: false,
         }
@@ -181,12 +172,8 @@ impl<N: DnsNetwork> Forwarder<N> {
             self.daemon.stop();
         }
         let Some(wanted) = wanted else {
-            (
-                self.health,
-                self.resolver_monitor,
-                self.resolver_check_at,
-                self.can_reach_resolvers,
-            ) = Default::default();
+            (self.health, self.monitor) = Default::default();
+            (self.resolver_check_at, self.can_reach_resolvers) = (None, false);
             return;
         };
         self.resolver_check_at.get_or_insert(self.clock.now());
@@ -207,14 +194,12 @@ impl<N: DnsNetwork> Forwarder<N> {
             let why = format!("is missing at {program}: install the package dnsmasq-base");
             return self.kill_and_restart(Failure::NotInstalled, why);
         }
-        let link = match DnsmasqLink::open(self.network.clone(), self.plan.clone(), addresses).await
-        {
+        let opening = DnsmasqLink::open(self.network.clone(), self.plan.clone(), addresses);
+        let link = match opening.await {
             Ok(link) => link,
             Err(error) => {
-                return self.kill_and_restart(
-                    Failure::Unresponsive,
-                    format!("cannot be started: {error}"),
-                );
+                let why = format!("cannot be started: {error}");
+                return self.kill_and_restart(Failure::Unresponsive, why);
             }
         };
         let (program, text) = (self.program.clone(), configuration.clone());
@@ -234,11 +219,8 @@ impl<N: DnsNetwork> Forwarder<N> {
 
     /// Sends the next query of the health check if it is due, and kills a dnsmasq that does not answer.
     async fn check_health(&mut self, now: Instant) {
-        let Some(instance) = self
-            .instance
-            .as_mut()
-            .filter(|it| now >= it.health_check_at)
-        else {
+        let instance = self.instance.as_mut();
+        let Some(instance) = instance.filter(|it| now >= it.health_check_at) else {
             return;
         };
         // A flood can displace the query from dnsmasq's socket, so replies to clients since the first attempt count too.
@@ -272,18 +254,14 @@ impl<N: DnsNetwork> Forwarder<N> {
         if link.is_some() || !self.can_reach_resolvers {
             let answers = link.as_mut().map(|it| it.traffic.take_answers());
             let answers = answers.unwrap_or_default();
-            let due = self.resolver_monitor.finish_round(
-                &plan.resolvers,
-                self.can_reach_resolvers,
-                answers,
-            );
+            let (resolvers, can_reach) = (&plan.resolvers, self.can_reach_resolvers);
+            let due = self.monitor.finish_round(resolvers, can_reach, answers);
             if let Some(link) = link {
                 link.probe_resolvers(due).await;
             }
         }
     }
 
-    /// Kills dnsmasq and schedules a restart.
     fn kill_and_restart(&mut self, failure: Failure, why: String) {
         self.daemon.fail(why);
         self.record_failure(failure);
@@ -320,9 +298,8 @@ fn dnsmasq_config(plan: &Plan) -> Option<String> {
 fn dnsmasq_command(program: &Path, configuration: &str) -> io::Result<Command> {
     std::fs::write(DNSMASQ_CONF_PATH, configuration)?;
     let mut command = Command::new(program);
-    command
-        .env_clear()
-        .arg(format!("--conf-file={DNSMASQ_CONF_PATH}"));
+    command.env_clear();
+    command.arg(format!("--conf-file={DNSMASQ_CONF_PATH}"));
     command.args([
         "--keep-in-foreground",
         "--log-facility=-",

@@ -54,12 +54,8 @@ pub fn start(
     subsystem: &mut Subsystem,
 ) -> Handle {
     let (plan, outputs) = (network.rebuild_plan(&[]), Outputs::default());
-    let store = LeaseStore::open(
-        settings.lease_file,
-        settings.is_new_router,
-        &plan,
-        Now::read(clock),
-    );
+    let now = Now::read(clock);
+    let store = LeaseStore::open(settings.lease_file, settings.is_new_router, &plan, now);
     outputs.plan.send_shared(plan);
     let (calls, queue) = mailbox(CALL_QUEUE_CAPACITY);
     let is_replicating = store.replication.subscribe();

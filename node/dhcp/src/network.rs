@@ -25,8 +25,7 @@ pub enum Input {
 pub trait Network: Send + 'static {
     /// Waits for the next event. Cancel safe.
     fn next_input(&mut self) -> impl Future<Output = Input> + Send;
-    /// Compiles the running configuration with [`Plan::new`], and subscribes to DHCP frames on the interfaces that need
-    /// them.
+    /// Compiles the running configuration with [`Plan::new`], and subscribes to DHCP frames where needed.
     fn rebuild_plan(&mut self, last_resolvers: &[IpAddr]) -> Arc<Plan>;
     /// The source MAC address on `interface`, while this node is active on it.
     fn active_mac(&self, interface: Giid) -> Option<MacAddr>;

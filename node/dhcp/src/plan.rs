@@ -28,7 +28,6 @@ pub struct Plan {
     pub(crate) uses_leases: bool,
     /// The subnets in which either node runs a DHCP server.
     pub(crate) served_subnets: Vec<Ipv4Net>,
-    /// The configured IPv4 subnets.
     pub(crate) subnets: Vec<Ipv4Net>,
     /// The interfaces with a DNS forwarder that follow the active role.
     pub(crate) shared_forwarders: Vec<Giid>,

@@ -13,8 +13,7 @@ const PROBE_INTERVAL_MS: u64 = 150;
 const RESULT_VALID_MS: u64 = 10_000;
 /// How long the server avoids offering an address that an ARP probe found in use.
 const CONFLICT_AVOID_MS: u64 = 86_400_000;
-/// The maximum number of MAC addresses stored per probed address. A host with several ports on the link may reply from
-/// each.
+/// The maximum number of MAC addresses stored per probed address. A host may reply from several ports.
 const MAX_RESPONDERS: usize = 4;
 
 /// The host that replied to the ARP probe of an address that is about to be leased to a client.
@@ -99,10 +98,8 @@ impl Probes {
         client: MacAddr,
         now_ms: u64,
     ) -> Option<ProbeResponder> {
-        let probe = self
-            .finished
-            .get(&address)
-            .filter(|it| now_ms < it.at_ms + RESULT_VALID_MS)?;
+        let probe = self.finished.get(&address);
+        let probe = probe.filter(|it| now_ms < it.at_ms + RESULT_VALID_MS)?;
         Some(match probe.responders.as_slice() {
             [] => ProbeResponder::NoReply,
             responders if responders.contains(&client) => ProbeResponder::Client,
@@ -112,9 +109,8 @@ impl Probes {
 
     /// Whether only hosts other than `client` replied to the last ARP probe of `address`, however long ago.
     pub(crate) fn had_conflict(&self, address: Ipv4Addr, client: MacAddr) -> bool {
-        self.finished
-            .get(&address)
-            .is_some_and(|it| !it.responders.is_empty() && !it.responders.contains(&client))
+        let probe = self.finished.get(&address);
+        probe.is_some_and(|it| !it.responders.is_empty() && !it.responders.contains(&client))
     }
 
     /// Whether an ARP probe has found an address in `subnet` in use, and that address has not been leased since.
@@ -130,14 +126,12 @@ impl Probes {
 
     pub(crate) fn prune(&mut self, now_ms: u64) {
         self.finished.retain(|_, it| {
-            let is_free = it.responders.is_empty();
-            now_ms
-                < it.at_ms
-                    + if is_free {
-                        RESULT_VALID_MS
-                    } else {
-                        CONFLICT_AVOID_MS
-                    }
+            let keep_ms = if it.responders.is_empty() {
+                RESULT_VALID_MS
+            } else {
+                CONFLICT_AVOID_MS
+            };
+            now_ms < it.at_ms + keep_ms
         });
     }
 }

@@ -28,8 +28,7 @@ pub(crate) fn to_servers(relay: &DhcpRelay, request: &Message) -> Vec<OutgoingMe
     relay.servers.iter().map(copy).collect()
 }
 
-/// Builds the reply for the client from a server's `reply`; `None` unless one of the configured servers sent it to this
-/// relay agent.
+/// Builds the reply for the client from a server's `reply`; `None` unless a configured server sent it to this agent.
 pub(crate) fn to_client(
     relay: &DhcpRelay,
     src: Ipv4Addr,

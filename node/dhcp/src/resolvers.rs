@@ -26,7 +26,6 @@ pub(crate) fn build_query(question: &[u8]) -> Vec<u8> {
 /// The answers received from upstream DNS resolvers between two checks.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ResolverAnswers {
-    /// A resolver that resolved a query.
     resolved_by: Option<IpAddr>,
     /// A resolver that returned an error.
     refused_by: Option<IpAddr>,
@@ -58,7 +57,6 @@ impl DnsTraffic {
         self.has_replied |= parse_response(frame).is_some();
     }
 
-    /// The resolvers' answers since the last call.
     pub(crate) fn take_answers(&mut self) -> ResolverAnswers {
         std::mem::take(&mut self.answers)
     }
@@ -94,7 +92,7 @@ pub(crate) struct ResolverMonitor {
 }
 
 impl ResolverMonitor {
-    /// Processes the `answers` since the last check, and returns the resolvers to probe. `can_reach_resolvers` is false
+    /// Processes the `answers` since the last check, and returns the resolvers to probe. `can_reach` is false
     /// on a standby, which probes none.
     pub(crate) fn finish_round(
         &mut self,

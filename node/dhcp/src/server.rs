@@ -128,10 +128,8 @@ impl<'a> ClientRequest<'a> {
         offers.retain(|_, (_, at_ms)| self.now.ms < *at_ms + OFFER_HOLD_MS);
         let own = offers.extract_if(.., |_, (id, _)| *id == self.host.id);
         let offered = own.last().map(|(address, _)| address);
-        let Some(address) = self
-            .static_address
-            .or_else(|| self.choose_address(table, offers, offered))
-        else {
+        let choose = || self.choose_address(table, offers, offered);
+        let Some(address) = self.static_address.or_else(choose) else {
             return if table.awaits_peer(self.now.ms) {
                 Decision::Ignore
             } else {
@@ -188,9 +186,8 @@ impl<'a> ClientRequest<'a> {
     }
 
     fn requested_address(&self) -> Ipv4Addr {
-        self.message
-            .option_address(option::REQUESTED_ADDRESS)
-            .unwrap_or(self.message.ciaddr)
+        let requested = self.message.option_address(option::REQUESTED_ADDRESS);
+        requested.unwrap_or(self.message.ciaddr)
     }
 
     fn availability(&self, table: &LeaseTable, address: Ipv4Addr) -> Availability {

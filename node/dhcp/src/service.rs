@@ -53,7 +53,7 @@ pub(crate) enum ServiceMessage {
 
 /// A DHCP request or reply that is deferred until a disk write or an exchange with the peer completes.
 pub(crate) enum Deferred {
-    /// A request for an address that the peer must assign.
+    /// A client's request for an address that the peer node owns, and must assign first.
     Claim(Box<ReceivedRequest>),
     Ack(Box<HeldAck>),
     Update(LeaseUpdate, oneshot::Sender<LeaseUpdate>),
@@ -67,7 +67,6 @@ pub(crate) struct Outputs {
     pub(crate) status: watch::Sender<Status>,
     pub(crate) leases: watch::Sender<Leases>,
     pub(crate) last_resolvers: watch::Sender<Vec<IpAddr>>,
-    /// The hosts file for the DNS forwarder.
     pub(crate) hosts_file: watch::Sender<String>,
 }
 
@@ -160,9 +159,8 @@ impl<N: Network> DhcpActor<N> {
 
     fn rebuild_plan(&mut self) {
         let context = &mut self.context;
-        context.plan = context
-            .network
-            .rebuild_plan(&self.outputs.last_resolvers.get());
+        let resolvers = self.outputs.last_resolvers.get();
+        context.plan = context.network.rebuild_plan(&resolvers);
         if context.plan != self.outputs.plan.get() {
             self.outputs.plan.send_shared(context.plan.clone());
         }
@@ -256,8 +254,7 @@ impl<N: Network> DhcpActor<N> {
         }
     }
 
-    /// Resumes the work that has waited for an exchange with the peer. An ACK then still waits for the local disk
-    /// write.
+    /// Resumes the work that waited for an exchange with the peer. An ACK then still waits for the local disk write.
     fn resume_after_exchange(&mut self, released: Vec<Deferred>) {
         for parked in released {
             if matches!(parked, Deferred::Claim(_)) {
@@ -289,12 +286,11 @@ fn relay_message(
 ) -> bool {
     let (relays, message) = (&context.plan.relays, &incoming.message);
     if message.is_reply {
-        let found = relays
-            .iter()
+        let mut agents = relays.iter();
+        let found = agents
             .find_map(|(giid, it)| Some((*giid, relay::to_client(it, incoming.src, message)?)));
-        return found
-            .map(|(giid, reply)| context.send(giid, &reply))
-            .is_some();
+        let relayed = found.map(|(giid, reply)| context.send(giid, &reply));
+        return relayed.is_some();
     }
     let agent = relays.get(&interface);
     let requests = agent.map_or_else(Vec::new, |it| relay::to_servers(it, message));

@@ -15,17 +15,16 @@ use crate::time::Now;
 pub struct Status {
     /// Whether new leases reach the peer; `None` if there is nothing to replicate.
     pub is_synchronized: Option<bool>,
-    /// Messages per interface since the node started.
+    /// The DHCP message counters of each interface since the node started.
     pub counters: BTreeMap<Giid, Counters>,
     /// The state of the DHCP client on each interface.
     pub clients: BTreeMap<Giid, ClientStatus>,
     pub(crate) write_error: Option<String>,
     pub(crate) is_table_incomplete: bool,
-    /// For each interface whose pool was recently exhausted, when a client last found no free address.
-    pub(crate) pool_exhausted_at_ms: BTreeMap<Giid, u64>,
+    /// For each interface whose pool was recently exhausted, when a client last found no free address (monotonic ms).
+    pub(crate) exhausted_at: BTreeMap<Giid, u64>,
 }
 
-/// A snapshot of the DNS forwarder.
 #[derive(Default, Eq, PartialEq)]
 pub(crate) struct DnsStatus {
     /// Why dnsmasq cannot forward DNS queries; `None` while it can.
@@ -70,7 +69,7 @@ pub struct GrantedLease {
     pub host_name: String,
     /// Whether the client found the address in use.
     pub is_declined: bool,
-    /// The end of the lease, in Unix time.
+    /// The end of the lease, in Unix milliseconds.
     pub expires_ms: u64,
 }
 
@@ -108,11 +107,8 @@ pub(crate) fn faults(plan: &Plan, dhcp: &Status, dns: &DnsStatus) -> Vec<Fault> 
         let message = "the lease file was lost; only ARP probes protect its leases until the other node answers";
         add("dhcp-lease-file", "", message.to_owned());
     }
-    for name in dhcp
-        .pool_exhausted_at_ms
-        .keys()
-        .map(|it| plan.interface_name(*it))
-    {
+    for interface in dhcp.exhausted_at.keys() {
+        let name = plan.interface_name(*interface);
         let message = format!("a client on {name} found no free address");
         add("dhcp-pool-exhausted", &name, message);
     }
@@ -131,9 +127,8 @@ pub(crate) fn faults(plan: &Plan, dhcp: &Status, dns: &DnsStatus) -> Vec<Fault> 
 pub(crate) fn granted_leases(plan: &Plan, table: &LeaseTable, now: Now) -> Vec<GrantedLease> {
     let mut leases = Vec::new();
     for (interface, server) in &plan.servers {
-        let current = table
-            .in_subnet(server.address)
-            .filter(|(_, it)| it.ends_ms() > now.ms);
+        let bindings = table.in_subnet(server.address);
+        let current = bindings.filter(|(_, it)| it.ends_ms() > now.ms);
         leases.extend(current.map(|(address, it)| GrantedLease {
             interface: *interface,
             address,

@@ -34,7 +34,6 @@ pub(crate) struct LeaseStore<T> {
     path: PathBuf,
     /// Whether the lease file could not be read but may be intact. It must not be replaced until it has been read.
     is_file_unread: bool,
-    /// The running read or write of the lease file, if any.
     disk_task: JoinSet<DiskResult>,
     is_save_requested: bool,
     disk_waiters: Waiters<T>,
@@ -44,8 +43,7 @@ pub(crate) struct LeaseStore<T> {
     update_in_flight: Option<LeaseUpdate>,
 }
 
-/// The items that wait for the running disk write or peer exchange (`current`), and those that wait for the next one
-/// (`next`).
+/// The items that wait for the running disk write or peer exchange (`current`), and for the `next` one.
 struct Waiters<T> {
     current: Vec<T>,
     next: Vec<T>,

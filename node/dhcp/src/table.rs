@@ -77,9 +77,8 @@ impl PersistentLeases {
     }
 
     pub(crate) fn client_timers(&mut self) -> impl Iterator<Item = ExpiryAndTimer<'_>> {
-        self.client_leases
-            .values_mut()
-            .map(ClientLeaseRecord::expiry_and_timer)
+        let leases = self.client_leases.values_mut();
+        leases.map(ClientLeaseRecord::expiry_and_timer)
     }
 }
 

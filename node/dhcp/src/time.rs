@@ -6,12 +6,10 @@
 use runtime::Clock;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The value of the monotonic clock at process start. It is large, so that timers that ended earlier can be
-/// represented.
+/// The value of the monotonic clock at process start. It is large, so that earlier times can be represented.
 const MONOTONIC_ORIGIN_MS: u64 = 1 << 40;
 const DAY_MS: u64 = 86_400_000;
-/// The longest plausible span of Unix time; a longer one indicates a wrong clock. It exceeds the largest
-/// `max-lease-time`.
+/// The longest plausible span of Unix time; a longer one means a wrong clock. It exceeds any `max-lease-time`.
 pub(crate) const MAX_PLAUSIBLE_SPAN_MS: u64 = 367 * DAY_MS;
 /// The smallest shift of the wall clock against the monotonic clock that counts as a clock step.
 const CLOCK_TOLERANCE_MS: u64 = 2_000;
@@ -91,8 +89,7 @@ impl RemainingTimes {
         Self(timers.map(left).collect())
     }
 
-    /// Sets each of `timers` to end after its remaining time from `now`. A timer without an entry is estimated from the
-    /// wall clock.
+    /// Sets each of `timers` to end after its remaining time from `now`. One without an entry follows the wall clock.
     pub(crate) fn restore_timers<'a>(
         &self,
         timers: impl Iterator<Item = ExpiryAndTimer<'a>>,
@@ -120,8 +117,7 @@ impl RemainingTimes {
         (1_u8, value).serialize(out)
     }
 
-    /// Reads the remaining times from extension 1 of a peer message. They are empty if an older release sent the
-    /// message.
+    /// Reads the remaining times from extension 1 of a peer message. They are empty from an older release.
     pub(crate) fn read_extension<'de, D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
         match <(u8, Vec<u8>)>::deserialize(input) {
             Ok((1, value)) => postcard::from_bytes(&value).map_err(serde::de::Error::custom),

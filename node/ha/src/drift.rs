@@ -15,8 +15,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use types::{DIGEST_SHARDS, Digest, Epoch, Instant, SessionId, ShardDigest};
 
-/// Number of consecutive samples in which a shard must differ before its sessions are listed, if changes may be in
-/// flight.
+/// Number of consecutive samples in which a shard must differ before its sessions are listed, with changes in flight.
 const MISMATCH_SAMPLES: u8 = 3;
 /// Maximum number of shards whose sessions are listed and compared in one audit: a quarter of the table.
 const MAX_SHARDS_PER_LISTING: usize = 256;
@@ -33,7 +32,7 @@ pub enum DigestPrecision {
     InFlight,
 }
 
-/// The result of comparing two session tables, shard by shard.
+/// The result of comparing two session tables, shard by shard. A shard is a hash partition with its own checksum.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct TableEquality {
     /// The number of equal shards.
@@ -160,8 +159,7 @@ pub enum Difference {
 }
 
 impl SuspectSession {
-    /// Classifies how the installed record differs from the committed one; `None` if both have the same epoch and
-    /// version.
+    /// Classifies how the installed record differs from the committed one; `None` for equal epoch and version.
     pub fn difference(&self) -> Option<Difference> {
         match (self.installed, self.committed) {
             (None, Some(_)) => Some(Difference::Missing),

@@ -1,9 +1,8 @@
-//! Detects traffic loss on the node that is active during a failover drill.
+//! Detects traffic loss on the node that is active during a failover drill (a trial switchover and return).
 //!
-//! Packets that never arrive cannot be counted, so each interface's rate is compared with its rate before the
-//! drill. The rate falls if the switch port rejects the virtual MAC, the node drops packets, or its packets
-//! get no replies. Traffic that ended by itself is recognised afterwards: it does not resume when the role
-//! returns.
+//! Packets that never arrive cannot be counted, so each interface's rate is compared with its rate before the drill.
+//! The rate falls if the switch port rejects the virtual MAC, the node drops packets, or its packets get no replies.
+//! Traffic that ended by itself is recognised afterwards: it does not resume when the role returns.
 
 use core::time::Duration;
 
@@ -12,7 +11,7 @@ use types::{Giid, Instant};
 
 /// Minimum duration over which packet rates are measured.
 pub const RATE_WINDOW: Duration = Duration::from_millis(500);
-/// The minimum packet rate before a drill for which an interface's loss is evaluated.
+/// The minimum packet rate before a drill (a trial switchover) for which an interface's loss is evaluated.
 const MIN_PACKETS_PER_SECOND: u64 = 50;
 
 /// A sample of the packets received and not dropped on each interface of a node since it started.
@@ -24,7 +23,7 @@ pub struct PacketCounts {
     pub packets: Vec<(Giid, u64)>,
 }
 
-/// The packet loss on one interface, relative to its rate before the drill.
+/// The packet loss on one interface, relative to its rate before a drill (a trial switchover).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Loss {
     /// The interface on which the packet rate fell.
@@ -38,20 +37,17 @@ pub struct Loss {
 pub struct LossGauge {
     /// The baseline rate in packets per second of each interface with enough traffic.
     baseline: Vec<(Giid, u64)>,
-    /// The sample at which the current measurement window starts.
     window_start: Option<PacketCounts>,
 }
 
 impl LossGauge {
     /// Creates a gauge whose baseline is the packet rate of each of `interfaces` between two samples.
     pub fn new(interfaces: &[Giid], [first, last]: [&PacketCounts; 2]) -> Self {
-        let rates = interfaces
-            .iter()
-            .filter_map(|id| Some((*id, packet_rate(*id, first, last)?)));
+        let rate_of = |id: &Giid| Some((*id, packet_rate(*id, first, last)?));
+        let rates = interfaces.iter().filter_map(rate_of);
+        let busy = rates.filter(|(_, rate)| *rate >= MIN_PACKETS_PER_SECOND);
         Self {
-            baseline: rates
-                .filter(|(_, rate)| *rate >= MIN_PACKETS_PER_SECOND)
-                .collect(),
+            baseline: busy.collect(),
             window_start: None,
         }
     }
@@ -63,8 +59,7 @@ impl LossGauge {
         self
     }
 
-    /// Adds a sample of packet counts. Once `RATE_WINDOW` has passed, returns the highest loss of any interface in that
-    /// time.
+    /// Adds a sample of packet counts. Once `RATE_WINDOW` has passed, returns the highest loss of any interface in it.
     pub fn add_sample(&mut self, sample: &PacketCounts) -> Option<Loss> {
         // The clock and counters of a restarted node begin at zero.
         self.window_start.take_if(|since| since.at > sample.at);

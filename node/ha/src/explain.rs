@@ -22,8 +22,7 @@ pub struct DetectionTimers {
     pub detection_time: Option<Duration>,
     /// The standby's `Skew_Time`, which depends on its priority (RFC 9568 §6.1).
     pub skew: Duration,
-    /// How long the standby delays its takeover while it may be receiving only the active node's dual-active probes;
-    /// otherwise zero.
+    /// How long the standby delays its takeover while it may be receiving only the active node's dual-active probes.
     pub probe_hold: Duration,
 }
 

@@ -10,8 +10,7 @@
 //! - [`drill`]: whether the standby forwarded during a drill.
 //! - [`timeline`]: the phases of each failover.
 //!
-//! `vrrp_machine::Group` elects the active node and resolves dual-active conflicts without consulting this
-//! crate.
+//! `vrrp_machine::Group` elects the active node and resolves dual-active conflicts without consulting this crate.
 
 pub mod drift;
 pub mod drill;

@@ -20,8 +20,7 @@ pub enum FaultImpact {
     Warning,
     /// A service is down, and a switchover would not help. The pair is not `protected`.
     Shared,
-    /// This node lacks an auxiliary service. It is not ready, and switches over to a healthier peer that has all
-    /// sessions.
+    /// This node lacks an auxiliary service. It is not ready, and switches over to a healthier peer with all sessions.
     Auxiliary,
     /// This node lacks a service that hosts depend on. It switches over even if the peer lacks sessions.
     Essential,

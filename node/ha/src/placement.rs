@@ -30,12 +30,11 @@ use crate::measured::FaultImpact;
 const SWITCHOVER_REASON_DELAY: Duration = Duration::from_millis(100);
 /// Reachability lost within this time after an operator's switchover counts as already lost when it was requested.
 const MANUAL_SWITCHOVER_GRACE: Duration = Duration::from_secs(10);
-/// How long the peer stays active in a failover drill.
+/// How long the peer stays active in a failover drill (a trial switchover and return).
 pub const DRILL_DURATION: Duration = Duration::from_secs(10);
-/// After a drill, the time allowed for the peer to check this node's readiness and return the role.
+/// After a drill (a trial switchover), the time for the peer to check this node's readiness and return the role.
 pub const DRILL_RETURN_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long to wait for the peer's heartbeats or the lost neighbours to return, before releasing the active role to a
-/// silent peer.
+/// How long to wait for heartbeats or lost neighbours to return, before releasing the active role to a silent peer.
 const OFFER_DELAY: Duration = Duration::from_millis(500);
 /// How long to wait for a peer with more working links to sync its sessions before switching over anyway.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,7 +44,8 @@ const OUTAGE_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time allowed for both nodes to see the same carrier change, as when a restarting switch restores both links.
 const CARRIER_SETTLE_TIME: Duration = Duration::from_millis(100);
 
-/// How long the fabric may be down, with heartbeats lost too, before groups on different nodes move to one node.
+/// How long forwarding over the HA links (the fabric) may be down, with heartbeats lost too, before redundancy groups
+/// on different nodes move to one node.
 pub const FABRIC_TIMEOUT: Duration = Duration::from_millis(300);
 /// Interval between attempts to move a redundancy group to the node that is active for the first group, which may
 /// refuse because it lacks a link.
@@ -71,21 +71,15 @@ pub enum PlacementRequest {
 }
 
 impl PlacementRequest {
-    /// Derives the request from the peer's reason for the last switchover, and from how long this node has been active
-    /// since.
+    /// Derives the request from the peer's reason for the last switchover, and this node's time as active since.
     pub fn from_switchover(reason: Option<SwitchoverReason>, active_for: Duration) -> Self {
+        // A request to return expires: a node that has kept the role by then has a reason that may last for hours.
+        let may_return = active_for < DRILL_DURATION + DRILL_RETURN_TIMEOUT;
         match reason {
             Some(SwitchoverReason::Order) => Self::Stay,
             Some(SwitchoverReason::Drill) if active_for < DRILL_DURATION => Self::StayTemporarily,
-            // The request expires: a node that has not returned the role by then has a reason that may last for hours.
-            Some(SwitchoverReason::Drill) if active_for < DRILL_DURATION + DRILL_RETURN_TIMEOUT => {
-                Self::ReturnAfterDrill
-            }
-            Some(SwitchoverReason::Recall)
-                if active_for < DRILL_DURATION + DRILL_RETURN_TIMEOUT =>
-            {
-                Self::DrillAborted
-            }
+            Some(SwitchoverReason::Drill) if may_return => Self::ReturnAfterDrill,
+            Some(SwitchoverReason::Recall) if may_return => Self::DrillAborted,
             Some(
                 SwitchoverReason::Stop
                 | SwitchoverReason::Recall
@@ -187,7 +181,6 @@ pub struct Placement {
     peer_ready_since: Option<Instant>,
     /// When this redundancy group last tried to move to the node that is active for the first group.
     join_attempted_at: Option<Instant>,
-    /// Rate limit of reverts to the higher-priority peer.
     revert_budget: SwitchoverBudget,
     /// Rate limit for releasing the role to an unreachable peer. It is separate, so that reverts cannot keep the role
     /// on an isolated node.
@@ -314,11 +307,10 @@ impl Placement {
         if now - since < OFFER_DELAY {
             return PlacementAction::AwaitConfirmation;
         }
-        let held = self.offer_budget.try_spend(now);
-        held.map_or(
-            PlacementAction::OfferToSilentPeer,
-            PlacementAction::RateLimited,
-        )
+        match self.offer_budget.try_spend(now) {
+            Some(rest) => PlacementAction::RateLimited(rest),
+            None => PlacementAction::OfferToSilentPeer,
+        }
     }
 
     /// Chooses whether to switch over while the peer has better reachability than this node.
@@ -359,10 +351,10 @@ impl Placement {
             || now - outweighed_since < confirm_time
         {
             PlacementAction::AwaitConfirmation
-        } else if facts.peer_readiness >= PeerReadiness::InSync {
-            PlacementAction::SwitchOver
-        } else if able_since.is_some_and(|since| now - since >= sync_timeout) {
-            // Losing the sessions that the peer lacks is better than continuing to drop packets here.
+        } else if facts.peer_readiness >= PeerReadiness::InSync
+            || able_since.is_some_and(|since| now - since >= sync_timeout)
+        {
+            // After the timeout, losing the sessions that the peer lacks is better than dropping packets here.
             PlacementAction::SwitchOver
         } else {
             PlacementAction::StayIsolated

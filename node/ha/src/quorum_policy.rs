@@ -59,8 +59,7 @@ pub struct QuorumFacts {
     pub quorum: bool,
     /// The HA links on which the peer's heartbeats arrive.
     pub links_up: Vec<Name>,
-    /// The shared interfaces on which the peer has advertised since the last sample or, as a standby, replies to
-    /// probes.
+    /// The shared interfaces on which the peer has advertised since the last sample or, as standby, answers probes.
     pub adverts_on: Vec<Name>,
     /// Each configured tie-breaker address, and whether it has replied recently.
     pub tie_breakers: Vec<(IpAddr, bool)>,
@@ -78,7 +77,7 @@ pub enum Event {
 pub enum Action {
     /// The decision has changed, and should be reported to operators.
     Report(QuorumDecision),
-    /// Force a quorum: start a new cluster generation with only this node.
+    /// Force a quorum: restart the control Raft group with this node as its only voter.
     ForceQuorum {
         /// How long the peer has been silent on all paths.
         silent_for: Duration,
@@ -94,7 +93,6 @@ pub struct ForceQuorumMachine {
     no_quorum_since: Option<Instant>,
     /// Since when nothing has been received from the peer.
     silent_since: Option<Instant>,
-    /// When a quorum was last forced.
     last_forced_at: Option<Instant>,
 }
 
@@ -158,16 +156,15 @@ impl ForceQuorumMachine {
 
     /// Moves the start of the peer's silence forward, to exclude a local stall of length `gap`.
     fn exclude_stall(&self, since: Instant, gap: Duration, now: Instant) -> Instant {
-        let moved = since + gap;
+        let silent = now.saturating_since(since + gap);
         let hold = match self.policy {
             QuorumLossPolicy::Survive { hold } => hold,
             QuorumLossPolicy::Witness | QuorumLossPolicy::Freeze => Duration::ZERO,
         };
         // At least `POST_STALL_DELAY` of the hold time remains, however long the peer has been silent.
-        let counted = now
-            .saturating_since(moved)
-            .min(hold.saturating_sub(POST_STALL_DELAY));
-        Instant::from_nanos(now.as_nanos().saturating_sub(saturating_nanos(counted)))
+        let counted = silent.min(hold.saturating_sub(POST_STALL_DELAY));
+        let counted_ns = u64::try_from(counted.as_nanos()).unwrap_or(u64::MAX);
+        Instant::from_nanos(now.as_nanos().saturating_sub(counted_ns))
     }
 
     fn decide(&self, facts: &QuorumFacts, now: Instant) -> QuorumDecision {
@@ -204,8 +201,4 @@ impl ForceQuorumMachine {
             QuorumDecision::Waiting(reasons)
         }
     }
-}
-
-fn saturating_nanos(duration: Duration) -> u64 {
-    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

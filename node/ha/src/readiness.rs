@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! no committed configuration ───────────────► joining
-//! gate open ────────────────────────────────► active
+//! epoch fence open ─────────────────────────► active
 //! an interface of the group is down ────────► failed
 //! no peer, no leader ───────────────────────► isolated
 //! state group not a voter yet, or behind ───► syncing
@@ -309,21 +309,13 @@ fn not_ready_reasons(facts: &ReadinessFacts) -> Vec<NotReadyReason> {
 }
 
 fn node_role(facts: &ReadinessFacts, reasons: &[NotReadyReason]) -> NodeRole {
-    let syncing = |reason: &NotReadyReason| match reason {
-        NotReadyReason::NotYetVoter
-        | NotReadyReason::StateBehind { .. }
-        | NotReadyReason::PeerRepublishing => true,
-        NotReadyReason::NoConfiguration
-        | NotReadyReason::ConfigurationBehind { .. }
-        | NotReadyReason::PeerSilent
-        | NotReadyReason::StartHold
-        | NotReadyReason::Unavailable { .. }
-        | NotReadyReason::GroupStopped { .. }
-        | NotReadyReason::NoLeader { .. }
-        | NotReadyReason::SessionsNotArriving
-        | NotReadyReason::DiskFull { .. }
-        | NotReadyReason::InterfaceDown { .. }
-        | NotReadyReason::TablesDiffer { .. } => false,
+    let syncing = |reason: &NotReadyReason| {
+        matches!(
+            reason,
+            NotReadyReason::NotYetVoter
+                | NotReadyReason::StateBehind { .. }
+                | NotReadyReason::PeerRepublishing
+        )
     };
     if facts.active_epoch.is_some() {
         NodeRole::Active

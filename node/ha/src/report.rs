@@ -31,14 +31,14 @@ pub struct StatusReport {
     pub outbound: DirectionStats,
     /// Replication statistics from the state group to the sender's session processors.
     pub inbound: DirectionStats,
-    /// The packets that the sender has accepted on each interface, for measuring loss in drills.
+    /// The packets that the sender has accepted on each interface, for measuring loss in trial switchovers (drills).
     pub packet_counts: PacketCounts,
 }
 
 /// A summary of the committed session table at one log index.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct CommittedTable {
-    /// The unique ID of the state group's generation.
+    /// The ID of the state Raft group's generation, which changes whenever the group starts with an empty log.
     pub generation: u64,
     /// The index of the last applied log entry.
     pub applied: u64,

@@ -1,9 +1,8 @@
 //! Decides whether the local session table is complete enough to reset unknown connections.
 //!
-//! After a takeover, a session's record may still be in transit, or beyond a partition that has just healed.
-//! A reset would end that connection, whereas a silent drop only causes a retransmission. The node therefore
-//! resets only after it has been active, connected to the state group and up to date for [`SETTLE_TIME`] without
-//! interruption.
+//! After a takeover, a session's record may still be in transit, or beyond a partition that has just healed. A reset
+//! would end that connection, whereas a silent drop only causes a retransmission. The node therefore resets only after
+//! it has been active, connected to the state group and up to date for [`SETTLE_TIME`] without interruption.
 
 use core::time::Duration;
 
@@ -182,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn healed_partition_restarts_the_settle_time() {
+    fn healed_partition_restarts_the_wait_until_the_session_table_is_complete() {
         let mut tracker = SyncStateTracker::default();
         tracker.update(IN_SYNC, at_second(0));
         assert_eq!(

@@ -14,8 +14,7 @@ use types::{Epoch, Instant};
 
 /// Maximum number of takeovers, and of exits from the active role, that a failover timeline keeps.
 const MAX_RECORDS: usize = 32;
-/// How long after a takeover the first forwarded packet is still recorded. A later one shows only that the network was
-/// idle.
+/// How long after a takeover the first forwarded packet is still recorded. A later one means an idle network.
 pub const FIRST_PACKET_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why the active role moved to the other node.
@@ -102,9 +101,8 @@ impl Failover {
             // The old node forwards until this one has announced itself.
             return Some(Duration::ZERO);
         }
-        let restored = self
-            .announced
-            .map_or(self.programmed, |at| at.max(self.programmed));
+        let announced = self.announced.unwrap_or(self.programmed);
+        let restored = announced.max(self.programmed);
         Some(restored.saturating_since(self.last_heard.unwrap_or(self.detected)))
     }
 }

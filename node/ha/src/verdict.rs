@@ -108,7 +108,7 @@ pub enum Check {
     Storage,
     /// No configuration that was superseded after a partition awaits an operator's review.
     Candidates,
-    /// The standby has been active within the drill interval, and its last drill did not fail.
+    /// The standby has been active within the interval for drills (trial switchovers), and its last drill did not fail.
     Drill,
     /// The wall clocks of both nodes agree.
     Clocks,

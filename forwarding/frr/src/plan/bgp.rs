@@ -5,7 +5,7 @@ use config::valid::{Bgp, BgpNeighbor, RestartMode};
 use super::route_map::{OWN_AS_PATH_LIST, RouteMap};
 use super::{PlanInputs, Stanza, source_name};
 
-const GRACEFUL_RESTART_CMD: &str = "bgp graceful-restart";
+const RESTART_CMD: &str = "bgp graceful-restart";
 
 pub(super) fn bgpd_config(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
     let own = format!("bgp as-path access-list {OWN_AS_PATH_LIST} seq 5 permit ^$");
@@ -67,11 +67,8 @@ fn global_settings(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
         // Otherwise End-of-RIB might be sent before zebra has confirmed the route.
         "no bgp network import-check".to_owned(),
         format!("timers bgp {} {hold}", hold / 3),
-        format!(
-            "{GRACEFUL_RESTART_CMD} stalepath-time {}",
-            bgp.stale_routes_time_s
-        ),
-        format!("{GRACEFUL_RESTART_CMD} select-defer-time {defer}"),
+        format!("{RESTART_CMD} stalepath-time {}", bgp.stale_routes_time_s),
+        format!("{RESTART_CMD} select-defer-time {defer}"),
     ];
     let lines = lines.into_iter().map(Stanza::line);
     // FRR 10 changed the default, and would reject the routes of a transparent route server (RFC 7947 §2.2.2).
@@ -81,22 +78,18 @@ fn global_settings(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
     lines.chain(first_as).chain(restart).collect()
 }
 
-/// The BGP graceful restart settings. The capability is negotiated only when a session starts, so a change restarts
-/// bgpd.
+/// The BGP graceful restart settings. The capability is negotiated at session start, so a change restarts bgpd.
 fn graceful_restart_settings(bgp: &Bgp) -> impl Iterator<Item = Stanza> {
     let mut lines = match bgp.restart {
-        RestartMode::Disabled => vec![format!("{GRACEFUL_RESTART_CMD}-disable")],
+        RestartMode::Disabled => vec![format!("{RESTART_CMD}-disable")],
         RestartMode::Helper => Vec::new(),
         // The FIB is always preserved, because the data plane keeps it independently of FRR.
         RestartMode::Enabled => vec![
-            GRACEFUL_RESTART_CMD.to_owned(),
-            format!("{GRACEFUL_RESTART_CMD} preserve-fw-state"),
+            RESTART_CMD.to_owned(),
+            format!("{RESTART_CMD} preserve-fw-state"),
         ],
     };
-    lines.push(format!(
-        "{GRACEFUL_RESTART_CMD} restart-time {}",
-        bgp.restart_time_s
-    ));
+    lines.push(format!("{RESTART_CMD} restart-time {}", bgp.restart_time_s));
     lines.into_iter().map(|it| Stanza::line(it).startup_only())
 }
 

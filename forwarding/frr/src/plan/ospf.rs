@@ -85,8 +85,7 @@ pub(super) fn inbound_filter(ospf: &Ospf) -> Vec<Stanza> {
     text
 }
 
-/// Whether `ospf` uses graceful restart. OSPFv3 on FRR 8 never does, because that ospf6d lets its external LSAs expire
-/// afterwards.
+/// Whether `ospf` uses graceful restart. Never OSPFv3 on FRR 8, which lets its external LSAs expire afterwards.
 fn restarts_gracefully(inputs: PlanInputs<'_>, ospf: &Ospf) -> bool {
     ospf.restart == RestartMode::Enabled
         && (ospf.version == OspfVersion::V2 || inputs.version.major >= 9)

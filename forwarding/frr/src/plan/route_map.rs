@@ -12,15 +12,13 @@ pub(super) const OWN_AS_PATH_LIST: &str = "own";
 
 /// An FRR route-map, generated from the policy of one BGP neighbour or route source.
 pub(super) struct RouteMap<'a> {
-    /// The BGP neighbour's address. For a redistribution or OSPF filter it is the unspecified address, and gives only
-    /// the family.
+    /// The BGP neighbour's address. For other route-maps, the unspecified address of their family.
     neighbor: IpAddr,
     local_as: u32,
     policy: Option<&'a [Statement]>,
     /// The match clause that applies if there is no policy.
     default_match: Option<String>,
-    /// BGP attributes that depend on whether the node is active or standby. They override or add to those that the
-    /// policy sets.
+    /// BGP attributes that depend on whether the node is active or standby. They override or add to the policy's.
     role_attributes: Attributes,
     next_hop: Option<IpAddr>,
 }
@@ -89,10 +87,8 @@ impl<'a> RouteMap<'a> {
             let (head, clause) = (format!("{name} permit 1"), self.default_match.clone());
             return vec![self.entry_block(&head, clause, Attributes::default())];
         };
-        let statements = policy
-            .iter()
-            .flat_map(|it| self.statement_stanzas(name, it));
-        let mut text: Vec<_> = statements.collect();
+        let stanzas_of = |it| self.statement_stanzas(name, it);
+        let mut text: Vec<_> = policy.iter().flat_map(stanzas_of).collect();
         // The final deny entry makes the route-map exist even if no statement applies to this family.
         text.push(Stanza::block(format!("route-map {name} deny 65535"), []));
         text
@@ -105,14 +101,12 @@ impl<'a> RouteMap<'a> {
         let prefixes =
             prefixes.filter(|(prefix, _)| prefix.addr().is_ipv6() == self.neighbor.is_ipv6());
         let entries = prefixes.zip(1_u32..).map(|((prefix, up_to), number)| {
-            let longer = if *up_to > prefix.prefix_len() {
-                format!(" le {up_to}")
+            let line = format!("{ip} prefix-list {list} seq {number} permit {prefix}");
+            if *up_to > prefix.prefix_len() {
+                Stanza::line(format!("{line} le {up_to}"))
             } else {
-                String::new()
-            };
-            Stanza::line(format!(
-                "{ip} prefix-list {list} seq {number} permit {prefix}{longer}"
-            ))
+                Stanza::line(line)
+            }
         });
         let mut text: Vec<_> = entries.collect();
         if text.is_empty() && !statement.prefixes.is_empty() {
@@ -154,9 +148,7 @@ impl<'a> RouteMap<'a> {
         let prepended = format!(" {}", self.local_as).repeat((set.prepend + role.prepend).into());
         let inner = [
             preference.map(|value| format!("set local-preference {value}")),
-            role.med
-                .or(set.med)
-                .map(|value| format!("set metric {value}")),
+            role.med.or(set.med).map(|med| format!("set metric {med}")),
             (!prepended.is_empty()).then(|| format!("set as-path prepend{prepended}")),
             self.next_hop.map(|next_hop| match next_hop {
                 IpAddr::V4(ip) => format!("set ip next-hop {ip}"),

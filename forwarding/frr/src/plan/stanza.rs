@@ -22,8 +22,7 @@ enum RemovalOrder {
     Last,
     /// Never remove the command explicitly: a new one overwrites it, or it is removed with its parent.
     Never,
-    /// Remove the command only by restarting the daemon, which would ignore a change or reset itself if the command
-    /// were repeated.
+    /// Remove the command only by restarting the daemon, which would ignore a change or reset itself on a repeat.
     OnRestart,
 }
 
@@ -66,7 +65,6 @@ impl Stanza {
     }
 }
 
-/// Renders the stanzas in `text` as a flat list of FRR commands.
 pub(crate) fn render_commands(text: &[Stanza]) -> Vec<String> {
     render_filtered(text, |_| true)
 }

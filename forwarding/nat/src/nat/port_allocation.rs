@@ -26,8 +26,7 @@ impl Nat {
         self.map_flow_where(key, external, now, |_| true)
     }
 
-    /// Allocates the translated source endpoint for a new session with `key`, using only a port that `is_allowed`
-    /// accepts.
+    /// Allocates the translated source endpoint for a new session with `key`, on a port that `is_allowed` accepts.
     pub fn map_flow_where(
         &mut self,
         key: &FlowKey,
@@ -73,14 +72,12 @@ impl Nat {
             return is_unused.then_some(()).ok_or(DropReason::NatConflict);
         };
         let linger = self.settings.linger;
-        address.reclaim_expired_ports(kind, now, linger, super::RECLAIM_LIMIT_WHEN_EXHAUSTED);
+        address.reclaim(kind, now, linger, super::RECLAIM_LIMIT_WHEN_EXHAUSTED);
         let space = address.port_space(kind);
         let has_port = space.free_ports() > 0
             || space.has_sessions_of(key.src)
             || (0..MAX_PORT_ATTEMPTS).any(|_| {
-                let port = address
-                    .port_space(kind)
-                    .random_granted_port(&mut self.random);
+                let port = address.port_space(kind).random_port(&mut self.random);
                 port.is_some_and(|it| address.is_port_free_for(key, it))
             });
         has_port.then_some(()).ok_or(DropReason::NatExhausted)
@@ -127,7 +124,7 @@ impl Nat {
             return;
         };
         let reply = address.reply_key(key, outside.port);
-        match address.directory.shared_port_flows.remove(&reply, key.src) {
+        match address.directory.shared_flows.remove(&reply, key.src) {
             Some(()) => address.shared_ports.remove(key, outside.port),
             None => self.release(key.protocol, key.src, outside, now),
         }
@@ -141,9 +138,8 @@ impl Nat {
         let Some((address, kind)) = address.zip(PortSpaceKind::of(key.protocol)) else {
             return false;
         };
-        address
-            .port_space(kind)
-            .add_destination(outside.port, key.dst);
+        let space = address.port_space(kind);
+        space.add_destination(outside.port, key.dst);
         true
     }
 }
@@ -159,10 +155,8 @@ impl ExternalAddress {
 
     /// The inside endpoint, other than the source of `key`, that already shares `port` for the same destination.
     fn conflicting_endpoint(&self, key: &FlowKey, port: u16) -> Option<Endpoint> {
-        let inside = self
-            .directory
-            .shared_port_flows
-            .inside_of(&self.reply_key(key, port));
+        let reply = self.reply_key(key, port);
+        let inside = self.directory.shared_flows.inside_of(&reply);
         inside.filter(|inside| *inside != key.src)
     }
 
@@ -187,7 +181,7 @@ impl ExternalAddress {
         is_allowed: impl Fn(u16) -> bool,
     ) -> Option<Endpoint> {
         (0..MAX_PORT_ATTEMPTS).find_map(|probe| {
-            let port = self.port_space(kind).random_granted_port(random)?;
+            let port = self.port_space(kind).random_port(random)?;
             // RFC 4787 REQ-4 recommends the parity of the inside port.
             let parity = if probe < MAX_PORT_ATTEMPTS / 2 {
                 key.src.port
@@ -200,9 +194,8 @@ impl ExternalAddress {
     }
 
     fn insert_shared(&mut self, key: &FlowKey, port: u16) {
-        self.directory
-            .shared_port_flows
-            .insert(self.reply_key(key, port), key.src);
+        let reply = self.reply_key(key, port);
+        self.directory.shared_flows.insert(reply, key.src);
         self.shared_ports.insert(key, port);
     }
 }

@@ -26,20 +26,17 @@ impl GrantedBlocks {
     }
 
     /// Records whether `block` has free even and odd ports, from its bitmap `free`.
-    pub(super) fn update_free_masks(&mut self, block: PortBlock, free: &PortBitmap) {
-        let granted = self.has(block);
-        let even = granted && free.has_free(Parity::Even);
-        let odd = granted && free.has_free(Parity::Odd);
-        for (mask, open) in [
-            (&mut self.has_free_even, even),
-            (&mut self.has_free_odd, odd),
-        ] {
-            if open {
-                *mask |= block.mask_bit();
+    pub(super) fn update_masks(&mut self, block: PortBlock, free: &PortBitmap) {
+        let (is_granted, bit) = (self.has(block), block.mask_bit());
+        let updated = |mask: u128, parity| {
+            if is_granted && free.has_free(parity) {
+                mask | bit
             } else {
-                *mask &= !block.mask_bit();
+                mask & !bit
             }
-        }
+        };
+        self.has_free_even = updated(self.has_free_even, Parity::Even);
+        self.has_free_odd = updated(self.has_free_odd, Parity::Odd);
     }
 
     /// A uniformly random granted block.

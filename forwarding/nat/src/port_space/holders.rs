@@ -18,8 +18,7 @@ pub(super) struct PortHolder {
     pub(super) is_in_linger_queue: bool,
 }
 
-/// The inside endpoint that holds each NAT port, by block. A block's storage is allocated when one of its ports is
-/// first used.
+/// The inside endpoint that holds each NAT port, by block. A block's storage is allocated on first use.
 #[derive(Debug)]
 pub(super) struct PortHolders(Vec<Option<Box<BlockPorts>>>);
 
@@ -52,7 +51,7 @@ impl PortHolders {
     }
 
     /// Which ports of a block are free.
-    pub(super) fn free_port_bitmap(&self, block: PortBlock) -> &PortBitmap {
+    pub(super) fn bitmap(&self, block: PortBlock) -> &PortBitmap {
         self.0
             .get(usize::from(block.index()))
             .and_then(Option::as_deref)
@@ -63,7 +62,12 @@ impl PortHolders {
     pub(super) fn put(&mut self, port: u16, holder: PortHolder) -> Option<PortBlock> {
         let (block, offset) = PortBlock::containing(port)?;
         let entry = self.0.get_mut(usize::from(block.index()))?;
-        let ports = entry.get_or_insert_with(|| Box::new(BlockPorts::unused()));
+        let ports = entry.get_or_insert_with(|| {
+            Box::new(BlockPorts {
+                free: PortBitmap::ALL_FREE,
+                holders: vec![None; usize::from(PortBlock::PORTS)],
+            })
+        });
         *ports.holders.get_mut(usize::from(offset))? = Some(holder);
         ports.free.set_taken(offset);
         Some(block)
@@ -77,14 +81,5 @@ impl PortHolders {
         let holder = ports.holders.get_mut(usize::from(offset))?.take()?;
         ports.free.set_free(offset);
         Some((block, holder))
-    }
-}
-
-impl BlockPorts {
-    fn unused() -> Self {
-        Self {
-            free: PortBitmap::ALL_FREE,
-            holders: vec![None; usize::from(PortBlock::PORTS)],
-        }
     }
 }

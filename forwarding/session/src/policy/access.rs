@@ -18,8 +18,7 @@ pub struct Access {
 }
 
 impl Access {
-    /// Sorts the rules so that the first match decides: longer prefix first, then deeper tenant, then deny before
-    /// allow.
+    /// Sorts the access rules by precedence: longer prefix first, then deeper tenant, then deny before allow.
     pub fn new(mut rules: Vec<AccessRule>, scope: Scope) -> Self {
         rules.sort_by_key(|rule| {
             let prefix = rule.prefix.map_or(0, |net| u16::from(net.prefix_len()) + 1);
@@ -40,11 +39,9 @@ impl Access {
 
     /// The access rules of `service` with their display names, in order of precedence and with the default last.
     pub(super) fn labelled_rules(&self, service: &Name) -> Vec<RuleLabel> {
-        let rules = self
-            .rules
-            .iter()
-            .map(|it| RuleLabel::of_access(service, it));
-        let default = RuleLabel::of_scope(service, self.default_allows);
+        let rules = self.rules.iter();
+        let rules = rules.map(|it| RuleLabel::of_access(service, it));
+        let default = RuleLabel::of_source(service, self.default_allows, "by default");
         rules.chain([default]).collect()
     }
 
@@ -55,9 +52,8 @@ impl Access {
 
     /// Whether the rule at `position` allows access. The position after the last rule is the default.
     pub fn allows(&self, position: usize) -> bool {
-        self.rules
-            .get(position)
-            .map_or(self.default_allows, |it| it.allow)
+        let rule = self.rules.get(position);
+        rule.map_or(self.default_allows, |it| it.allow)
     }
 
     /// For each rule position, the source addresses of `tenant` for which that rule is the first match.

@@ -103,8 +103,7 @@ impl Firewall {
         self.index.find(flow, check)
     }
 
-    /// Whether some rule allows `flow` for at least one pair of ports. This is for non-first fragments, which have no
-    /// ports.
+    /// Whether some rule allows `flow` for at least one pair of ports. For non-first fragments, which have no ports.
     pub fn may_allow(&self, flow: &Flow<'_>) -> bool {
         let protocol = protocol_keys(flow.key.protocol);
         self.rules.iter().any(|rule| {

@@ -47,11 +47,9 @@ pub struct InterfaceRules {
     pub pools: Vec<Arc<NatPool>>,
     /// NAT addresses for which the interface answers ARP and neighbour solicitations.
     pub proxied_prefixes: Vec<IpNet>,
-    /// Fallback gateways for replies that the FIB does not route through this interface. The first of the packet's
-    /// family is used.
+    /// Fallback gateways for replies that the FIB does not route through this interface. The first of a family is used.
     pub gateways: Vec<IpAddr>,
-    /// Whether the interface is one of several uplinks, so that replies of untranslated sessions use the fallback
-    /// `gateways` too.
+    /// Whether the interface is one of several uplinks, so that replies of untranslated sessions use `gateways` too.
     pub is_multi_wan: bool,
 }
 
@@ -61,8 +59,8 @@ pub struct NatRules {
     interfaces: BTreeMap<Giid, InterfaceRules>,
     /// The sorted IDs of the interfaces that have a source NAT pool. Steering reads this for each packet.
     pool_interfaces: Vec<Giid>,
-    by_inside_prefix: JointPrefixMap<IpNet, StaticMapping>,
-    by_public_prefix: JointPrefixMap<IpNet, StaticMapping>,
+    by_inside: JointPrefixMap<IpNet, StaticMapping>,
+    by_public: JointPrefixMap<IpNet, StaticMapping>,
 }
 
 impl NatPool {
@@ -78,8 +76,7 @@ impl NatPool {
 }
 
 impl NatRules {
-    /// Builds the lookup indexes for the NAT rules. Neither the inside nor the public prefixes of `mappings` may
-    /// overlap.
+    /// Indexes the NAT rules. Neither the inside nor the public prefixes of `mappings` may overlap.
     pub fn new(mut interfaces: BTreeMap<Giid, InterfaceRules>, mappings: &[StaticMapping]) -> Self {
         let mut rules = Self::default();
         for (giid, interface) in &mut interfaces {
@@ -90,12 +87,8 @@ impl NatRules {
             }
         }
         for mapping in mappings {
-            rules
-                .by_inside_prefix
-                .insert(mapping.inside_prefix, *mapping);
-            rules
-                .by_public_prefix
-                .insert(mapping.public_prefix, *mapping);
+            rules.by_inside.insert(mapping.inside_prefix, *mapping);
+            rules.by_public.insert(mapping.public_prefix, *mapping);
         }
         rules.interfaces = interfaces;
         rules
@@ -120,25 +113,20 @@ impl NatRules {
     /// Whether `interface` answers ARP or neighbour solicitations for the NAT address `address`.
     pub fn is_proxied(&self, interface: Giid, address: IpAddr) -> bool {
         self.interface(interface).is_some_and(|it| {
-            let at = it
-                .proxied_prefixes
-                .partition_point(|net| net.broadcast() < address);
-            it.proxied_prefixes
-                .get(at)
-                .is_some_and(|net| net.contains(&address))
+            let prefixes = &it.proxied_prefixes;
+            let at = prefixes.partition_point(|net| net.broadcast() < address);
+            prefixes.get(at).is_some_and(|net| net.contains(&address))
         })
     }
 
     /// All 1:1 mappings.
     pub fn mappings(&self) -> impl Iterator<Item = &StaticMapping> {
-        self.by_public_prefix.iter().map(|(_, mapping)| mapping)
+        self.by_public.iter().map(|(_, mapping)| mapping)
     }
 
     /// The 1:1 mapping of a public address.
     pub fn mapping_of(&self, address: IpAddr) -> Option<&StaticMapping> {
-        self.by_public_prefix
-            .get_lpm(&address.into())
-            .map(|(_, it)| it)
+        self.by_public.get_lpm(&address.into()).map(|(_, it)| it)
     }
 
     /// The inside interface and address to which 1:1 NAT maps the public `address`.
@@ -150,10 +138,9 @@ impl NatRules {
 
     /// The 1:1 public address of `source`, for a session from `ingress` to `egress`.
     pub fn to_public_address(&self, ingress: Giid, egress: Giid, source: IpAddr) -> Option<IpAddr> {
-        let (_, mapping) = self.by_inside_prefix.get_lpm(&source.into())?;
-        let is_outer = mapping
-            .outside_interface
-            .map_or(egress != ingress, |it| it == egress);
+        let (_, mapping) = self.by_inside.get_lpm(&source.into())?;
+        let outside = mapping.outside_interface;
+        let is_outer = outside.map_or(egress != ingress, |it| it == egress);
         let applies = mapping.inside_interface == ingress && is_outer;
         applies.then(|| with_host_bits(mapping.public_prefix, to_bits(source)))
     }

@@ -29,8 +29,7 @@ pub const fn address_from_key(key: u128) -> IpAddr {
     Ipv6Addr::from_bits(key).to_canonical()
 }
 
-/// The number that represents a protocol and destination port in a [`RangeSet`]. The port is ignored except for TCP and
-/// UDP.
+/// The number that represents a protocol and destination port in a [`RangeSet`]. Only TCP and UDP have ports.
 pub fn transport_key(protocol: Protocol, port: u16) -> u128 {
     let has_port = matches!(protocol, Protocol::TCP | Protocol::UDP);
     protocol_keys(protocol).0 | u128::from(if has_port { port } else { 0 })
@@ -49,10 +48,8 @@ pub fn address_ranges(first: IpAddr, last: IpAddr) -> impl Iterator<Item = Range
     let parts = if first.is_ipv4() {
         [(low, high), (1, 0)]
     } else {
-        [
-            (low, high.min(IPV4_KEY_RANGE.0 - 1)),
-            (low.max(IPV4_KEY_RANGE.1 + 1), high),
-        ]
+        let (below, above) = (IPV4_KEY_RANGE.0 - 1, IPV4_KEY_RANGE.1 + 1);
+        [(low, high.min(below)), (low.max(above), high)]
     };
     parts.into_iter().filter(|(low, high)| low <= high)
 }

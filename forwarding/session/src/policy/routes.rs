@@ -100,8 +100,7 @@ impl ServiceRoute {
             .then(|| Endpoint::new(ip, self.target_port.unwrap_or(original.port)))
     }
 
-    /// The ID of this route's path through `hop`. It is part of the peer status message, so the formula must not
-    /// change.
+    /// The ID of this route's path through `hop`. It is sent to the peer node, so the formula must not change.
     pub fn path_id(&self, hop: Hop) -> PathId {
         let seed = splitmix64(u64::from(hop.interface.0) << 1 | u64::from(hop.neighbor.is_ipv6()));
         let bytes = self.name.as_str().bytes();
@@ -122,9 +121,8 @@ impl RouteSet {
     ) -> impl Iterator<Item = &'a ServiceRoute> + Clone {
         let fit = move |route: &ServiceRoute| tenant_specificity(&route.tenants, tenant);
         let best = self.routes.iter().filter_map(fit).max();
-        self.routes
-            .iter()
-            .filter(move |route| best.is_some() && fit(route) == best)
+        let routes = self.routes.iter();
+        routes.filter(move |route| best.is_some() && fit(route) == best)
     }
 
     /// Chooses the egress path of a flow: live before dead, then by priority, then by weight. `resolve` returns a

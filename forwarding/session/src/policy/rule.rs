@@ -5,8 +5,7 @@ use types::digest::splitmix64;
 
 use super::input::AccessRule;
 
-/// The identity and outcome of a firewall rule, an access rule or a service's default access, for hit counts and
-/// diagnostics.
+/// The identity and outcome of a firewall rule, an access rule or a default access, for hit counts and diagnostics.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct RuleLabel {
     /// A hash of the service name and `text`, which stays the same across commits and keys the rule's hit count.
@@ -28,11 +27,7 @@ impl RuleLabel {
         Self::of_source(service, rule.allow, &source)
     }
 
-    pub(super) fn of_scope(service: &Name, is_public: bool) -> Self {
-        Self::of_source(service, is_public, "by default")
-    }
-
-    fn of_source(service: &Name, allows: bool, source: &str) -> Self {
+    pub(super) fn of_source(service: &Name, allows: bool, source: &str) -> Self {
         let text = format!("{} {source}", if allows { "allow" } else { "deny" });
         Self::new(service.as_str(), text, allows)
     }

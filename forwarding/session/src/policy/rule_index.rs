@@ -25,16 +25,17 @@ pub(super) struct RuleIndex {
 #[derive(Clone, Debug)]
 struct IndexBlock {
     first_rule: usize,
-    words_per_vector: usize,
+    /// The length of each bit vector, in 64-bit words.
+    words: usize,
     fields: [FieldIndex; INDEXED_FIELD_COUNT],
 }
 
 #[derive(Clone, Debug)]
 struct FieldIndex {
     /// The first value of each interval into which the rules divide this field, in ascending order from 0.
-    interval_starts: Vec<u128>,
+    starts: Vec<u128>,
     /// For each interval of field values, a bit vector of the rules that accept it.
-    rule_bit_vectors: Vec<u64>,
+    vectors: Vec<u64>,
 }
 
 impl RuleIndex {
@@ -63,8 +64,7 @@ impl RuleIndex {
         Self { blocks }
     }
 
-    /// Calls `check` with the position of each rule that may match `flow`, in ascending order, until it returns a
-    /// value.
+    /// Calls `check` with the position of each rule that may match `flow`, in order, until it returns a value.
     pub(super) fn find<T>(&self, flow: &Flow<'_>, check: impl Fn(usize) -> Option<T>) -> Option<T> {
         self.blocks.iter().find_map(|it| it.find(flow, &check))
     }
@@ -82,16 +82,11 @@ fn indexable_superset(condition: &Condition) -> RangeSet {
 
 impl IndexBlock {
     fn new(first_rule: usize, rules: &[[RangeSet; INDEXED_FIELD_COUNT]]) -> Self {
-        let words_per_vector = rules.len().div_ceil(WORD_BITS);
-        let field = |index| {
-            FieldIndex::new(
-                rules.iter().filter_map(|it| it.get(index)),
-                words_per_vector,
-            )
-        };
+        let words = rules.len().div_ceil(WORD_BITS);
+        let field = |index| FieldIndex::new(rules.iter().filter_map(|it| it.get(index)), words);
         Self {
             first_rule,
-            words_per_vector,
+            words,
             fields: std::array::from_fn(field),
         }
     }
@@ -99,13 +94,10 @@ impl IndexBlock {
     fn find<T>(&self, flow: &Flow<'_>, check: &impl Fn(usize) -> Option<T>) -> Option<T> {
         let ([ingress, source, destination, transport], key) = (&self.fields, &flow.key);
         let vectors = ingress
-            .rule_bits_for(interface_key(Some(flow.ingress)), self.words_per_vector)
-            .zip(source.rule_bits_for(address_key(key.src.ip), self.words_per_vector))
-            .zip(destination.rule_bits_for(address_key(key.dst.ip), self.words_per_vector))
-            .zip(transport.rule_bits_for(
-                transport_key(key.protocol, key.dst.port),
-                self.words_per_vector,
-            ));
+            .rules_for(interface_key(Some(flow.ingress)), self.words)
+            .zip(source.rules_for(address_key(key.src.ip), self.words))
+            .zip(destination.rules_for(address_key(key.dst.ip), self.words))
+            .zip(transport.rules_for(transport_key(key.protocol, key.dst.port), self.words));
         for (word, (((ingress, source), destination), transport)) in vectors.enumerate() {
             let mut bits = ingress & source & destination & transport;
             while bits != 0 {
@@ -131,30 +123,24 @@ impl FieldIndex {
             }
         }
         changes.sort_unstable();
-        let (mut interval_starts, mut rule_bit_vectors) = (vec![0], vec![0; words]);
+        let (mut starts, mut vectors) = (vec![0], vec![0; words]);
         for (value, rule) in changes {
-            if interval_starts.last() != Some(&value) {
-                interval_starts.push(value);
-                rule_bit_vectors.extend_from_within(rule_bit_vectors.len() - words..);
+            if starts.last() != Some(&value) {
+                starts.push(value);
+                vectors.extend_from_within(vectors.len() - words..);
             }
-            let index = rule_bit_vectors.len() - words + rule / WORD_BITS;
-            if let Some(word) = rule_bit_vectors.get_mut(index) {
+            let index = vectors.len() - words + rule / WORD_BITS;
+            if let Some(word) = vectors.get_mut(index) {
                 *word ^= 1 << (rule % WORD_BITS);
             }
         }
-        rule_bit_vectors.shrink_to_fit();
-        Self {
-            interval_starts,
-            rule_bit_vectors,
-        }
+        vectors.shrink_to_fit();
+        Self { starts, vectors }
     }
 
-    fn rule_bits_for(&self, value: u128, words: usize) -> std::slice::Iter<'_, u64> {
-        let end = self.interval_starts.partition_point(|it| *it <= value) * words;
-        let vector = self
-            .rule_bit_vectors
-            .get(end - words..end)
-            .unwrap_or_default();
-        vector.iter()
+    fn rules_for(&self, value: u128, words: usize) -> std::slice::Iter<'_, u64> {
+        let end = self.starts.partition_point(|it| *it <= value) * words;
+        let vector = self.vectors.get(end - words..end);
+        vector.unwrap_or_default().iter()
     }
 }

@@ -63,9 +63,8 @@ impl FromIterator<ServiceCandidate> for PrefixCandidates {
         for (position, candidate) in ordered.into_iter().enumerate() {
             match &candidate.transport {
                 Some(it) if it.port_range_width() == 0 && !it.protocol.is_icmp() => {
-                    all.single_ports
-                        .entry((it.protocol, *it.ports.start()))
-                        .or_insert((position, candidate));
+                    let entry = all.single_ports.entry((it.protocol, *it.ports.start()));
+                    entry.or_insert((position, candidate));
                 }
                 Some(_) | None => all.port_ranges.push((position, candidate)),
             }
@@ -77,8 +76,8 @@ impl FromIterator<ServiceCandidate> for PrefixCandidates {
 impl Service {
     /// The first entry of the access policy that matches a sender.
     pub fn matching_rule(&self, tenant: Option<&Name>, source: IpAddr) -> Option<&RuleLabel> {
-        self.rules
-            .get(self.access.first_match_index(tenant, source))
+        let index = self.access.first_match_index(tenant, source);
+        self.rules.get(index)
     }
 
     /// Whether the service is a port forward, which translates the destination.
@@ -145,9 +144,8 @@ impl Services {
             .flat_map(|(_, it)| it.port_ranges.iter().chain(it.single_ports.values()))
             .collect();
         all.sort_unstable_by_key(|(position, _)| *position);
-        all.iter()
-            .filter_map(|(_, it)| self.to_service_match(it))
-            .collect()
+        let matches = all.iter().filter_map(|(_, it)| self.to_service_match(it));
+        matches.collect()
     }
 
     fn to_service_match<'a>(&'a self, candidate: &'a ServiceCandidate) -> Option<ServiceMatch<'a>> {
@@ -158,16 +156,12 @@ impl Services {
         })
     }
 
-    /// The size minus one of the port range of the port forward that matches `protocol` and `to`; `None` if no port
-    /// forward matches.
+    /// The size minus one of the port range of the port forward that matches `protocol` and `to`, if any.
     pub(crate) fn port_forward_width(&self, protocol: Protocol, to: Endpoint) -> Option<u16> {
-        let found = self
-            .has_port_forwards
-            .then(|| self.best_candidate(to.ip, protocol, to.port))??;
-        let width = found
-            .transport
-            .as_ref()
-            .map_or(u16::MAX, Transport::port_range_width);
+        let find = || self.best_candidate(to.ip, protocol, to.port);
+        let found = self.has_port_forwards.then(find)??;
+        let transport = found.transport.as_ref();
+        let width = transport.map_or(u16::MAX, Transport::port_range_width);
         let service = self.entries.get(found.service_index)?;
         service.is_port_forward().then_some(width)
     }
@@ -189,8 +183,7 @@ impl Services {
     }
 }
 
-/// For each prefix, the services configured with exactly that prefix: narrow port ranges first, services for all
-/// transports last.
+/// For each prefix, the services configured with exactly that prefix: narrow port ranges first, all transports last.
 fn candidates_by_prefix(inputs: &[ServiceInput]) -> JointPrefixMap<IpNet, Vec<ServiceCandidate>> {
     let mut own: JointPrefixMap<IpNet, Vec<ServiceCandidate>> = JointPrefixMap::new();
     for (service_index, input) in inputs.iter().enumerate() {
@@ -206,12 +199,9 @@ fn candidates_by_prefix(inputs: &[ServiceInput]) -> JointPrefixMap<IpNet, Vec<Se
         }
     }
     for list in own.iter_mut().map(|(_, list)| list) {
-        list.sort_by_key(|candidate| {
-            let transport = candidate.transport.as_ref();
-            (
-                transport.is_none(),
-                transport.map_or(0, Transport::port_range_width),
-            )
+        list.sort_by_key(|it| {
+            let width = it.transport.as_ref().map(Transport::port_range_width);
+            (width.is_none(), width)
         });
     }
     own

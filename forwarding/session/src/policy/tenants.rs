@@ -53,8 +53,7 @@ impl Tenants {
     }
 }
 
-/// Whether `ancestor` is `tenant` itself or one of its ancestors. `corp` covers `staff.corp` and `lab.staff.corp`, but
-/// not `xcorp`.
+/// Whether `ancestor` is `tenant` itself or one of its ancestors. `corp` covers `lab.staff.corp`, but not `xcorp`.
 pub(crate) fn is_self_or_ancestor(ancestor: &Name, tenant: &Name) -> bool {
     let rest = tenant.as_str().strip_suffix(ancestor.as_str());
     rest.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))

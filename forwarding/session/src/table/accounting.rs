@@ -38,7 +38,7 @@ pub struct SessionBreakdown {
 #[derive(Debug)]
 pub(super) struct BreakdownEntry {
     pub(super) breakdown: SessionBreakdown,
-    current_scan_traffic: Traffic,
+    scanned: Traffic,
 }
 
 #[derive(Debug)]
@@ -47,14 +47,14 @@ pub(super) struct Accounting {
     /// clones per session. The hash has 64 bits and secret seeds.
     accounts: HashMap<u64, BreakdownEntry, ahash::RandomState>,
     /// The number of SVR sessions that this router initiated, by local and remote waypoint address.
-    initiated_per_path: BTreeMap<(IpAddr, IpAddr), usize>,
+    initiated: BTreeMap<(IpAddr, IpAddr), usize>,
 }
 
 impl Accounting {
     pub(super) const fn new(hasher: ahash::RandomState) -> Self {
         Self {
             accounts: HashMap::with_hasher(hasher),
-            initiated_per_path: BTreeMap::new(),
+            initiated: BTreeMap::new(),
         }
     }
 
@@ -78,39 +78,34 @@ impl Accounting {
                 ended: 0,
                 traffic: Default::default(),
             },
-            current_scan_traffic: Traffic::default(),
+            scanned: Traffic::default(),
         })
     }
 
     pub(super) fn add(&mut self, session: &Session) {
         self.account_for(session).breakdown.sessions += 1;
         if let Some(path) = initiator_waypoints(session) {
-            *self.initiated_per_path.entry(path).or_default() += 1;
+            *self.initiated.entry(path).or_default() += 1;
         }
     }
 
     pub(super) fn remove(&mut self, session: &Session) {
         let breakdown = &mut self.account_for(session).breakdown;
         breakdown.sessions = breakdown.sessions.saturating_sub(1);
-        if let Some(count) =
-            initiator_waypoints(session).and_then(|it| self.initiated_per_path.get_mut(&it))
-        {
+        let path = initiator_waypoints(session);
+        if let Some(count) = path.and_then(|it| self.initiated.get_mut(&it)) {
             *count = count.saturating_sub(1);
         }
     }
 
     pub(super) fn add_traffic(&mut self, session: &Session, traffic: Traffic) {
         if traffic != Traffic::default() {
-            self.account_for(session).current_scan_traffic.add(traffic);
+            self.account_for(session).scanned.add(traffic);
         }
     }
 
     /// Applies `change` to `session`, and moves its count to another breakdown entry if necessary.
-    pub(super) fn update_session(
-        &mut self,
-        session: &mut Session,
-        change: impl FnOnce(&mut Session),
-    ) {
+    pub(super) fn update(&mut self, session: &mut Session, change: impl FnOnce(&mut Session)) {
         self.remove(session);
         change(session);
         self.add(session);
@@ -119,7 +114,7 @@ impl Accounting {
     /// Ends a traffic scan of the table: each entry's accumulated traffic becomes its result for the period `span`.
     pub(super) fn finish_traffic_scan(&mut self, span: Duration) {
         for account in self.accounts.values_mut() {
-            account.breakdown.traffic = (core::mem::take(&mut account.current_scan_traffic), span);
+            account.breakdown.traffic = (core::mem::take(&mut account.scanned), span);
         }
     }
 }
@@ -134,23 +129,21 @@ fn initiator_waypoints(session: &Session) -> Option<(IpAddr, IpAddr)> {
 impl SessionTable {
     /// The number of SVR sessions that this router has initiated from the waypoint address `own` to `peer`.
     pub fn initiated_count(&self, (own, peer): (IpAddr, IpAddr)) -> usize {
-        let count = self.accounting.initiated_per_path.get(&(own, peer));
+        let count = self.accounting.initiated.get(&(own, peer));
         count.copied().unwrap_or(0)
     }
 
-    /// Returns every entry that has sessions or recent activity, in arbitrary order, and resets the opened and ended
-    /// counts.
+    /// Returns every [`SessionBreakdown`] that has sessions or recent activity, in arbitrary order, and resets the
+    /// opened and ended counts.
     pub fn take_breakdown(&mut self) -> Vec<SessionBreakdown> {
         let accounts = &mut self.accounting.accounts;
         let all = accounts.values().map(|it| it.breakdown.clone()).collect();
         accounts.retain(|_, it| {
             (it.breakdown.opened, it.breakdown.ended) = (0, 0);
-            let traffic = [it.current_scan_traffic, it.breakdown.traffic.0];
+            let traffic = [it.scanned, it.breakdown.traffic.0];
             it.breakdown.sessions > 0 || traffic != [Traffic::default(); 2]
         });
-        self.accounting
-            .initiated_per_path
-            .retain(|_, count| *count > 0);
+        self.accounting.initiated.retain(|_, count| *count > 0);
         all
     }
 }

@@ -68,7 +68,7 @@ impl SessionTable {
                 continue;
             };
             let (id, rank) = (session.id(), session.epoch_and_version());
-            let is_published = rank.0 != Epoch::NONE && !self.changes.has_unpublished_change(index);
+            let is_published = rank.0 != Epoch::NONE && !self.changes.is_pending(index);
             if is_published && shards.contains_session(id) {
                 out.push(AuditEntry { id, rank });
             }
@@ -87,7 +87,7 @@ impl SessionTable {
         let index = self.find(repair.id);
         let session = index.and_then(|slot| self.get(slot));
         let held = session.map(Session::epoch_and_version);
-        let waits = index.is_some_and(|Slot(index)| self.changes.has_unpublished_change(index));
+        let waits = index.is_some_and(|Slot(index)| self.changes.is_pending(index));
         let committed = repair.committed.as_ref();
         if held != repair.local_rank || waits || held == committed.map(SessionRecord::rank) {
             return RepairOutcome::Outdated;
@@ -135,13 +135,11 @@ impl SessionTable {
         now: Instant,
         gone: &mut Vec<SessionRecord>,
     ) -> RepairOutcome {
+        let is_older =
+            |it: &Session, record: &SessionRecord| it.epoch_and_version() < record.rank();
         match (index, committed) {
             (None, None) => RepairOutcome::Outdated,
-            (Some(slot), Some(record))
-                if self
-                    .get(slot)
-                    .is_some_and(|it| it.epoch_and_version() < record.rank()) =>
-            {
+            (Some(slot), Some(record)) if self.get(slot).is_some_and(|it| is_older(it, record)) => {
                 repair_outcome(self.update_existing(slot, record, now, gone))
             }
             (Some(Slot(index)), Some(_) | None) => {

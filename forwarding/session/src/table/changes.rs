@@ -8,12 +8,10 @@ use types::{Epoch, GroupId, PerGroup, SessionChange, SessionId, SessionRecord};
 use super::{OwnerStamp, SessionTable};
 use crate::slab::ChunkedVec;
 
-/// The maximum number of queued offers to transfer a session to another redundancy group. A dropped offer is made again
-/// later.
+/// The maximum number of queued offers to transfer a session to another redundancy group. Dropped ones are repeated.
 const MAX_TRANSFER_OFFERS: usize = 64;
 
-/// The unpublished changes of a table: changed slots, removals and transfer offers. The first two are bounded by the
-/// table's limit.
+/// The unpublished changes of a table: changed slots, removals and transfer offers. `limit` bounds the first two.
 #[derive(Debug)]
 pub(super) struct ChangeQueue {
     changed_slots: VecDeque<u32>,
@@ -21,9 +19,8 @@ pub(super) struct ChangeQueue {
     /// slot is not queued twice.
     marks: ChunkedVec<SlotChangeFlags>,
     removals: VecDeque<PendingRemoval>,
-    transfer_offers: Vec<SessionRecord>,
+    offers: Vec<SessionRecord>,
     limit: usize,
-    /// The number of removals discarded because they were not published in time.
     lost_removals: u64,
     changed_count: usize,
 }
@@ -47,7 +44,7 @@ impl ChangeQueue {
             changed_slots: VecDeque::new(),
             marks: ChunkedVec::new(),
             removals: VecDeque::new(),
-            transfer_offers: Vec::new(),
+            offers: Vec::new(),
             limit,
             lost_removals: 0,
             changed_count: 0,
@@ -74,7 +71,6 @@ impl ChangeQueue {
         }
     }
 
-    /// Discards the unpublished change of the session in the slot.
     pub(super) fn discard_change(&mut self, index: u32) {
         if let Some(mark) = self.marks.get_mut(index) {
             self.changed_count -= usize::from(mark.changed);
@@ -99,12 +95,12 @@ impl ChangeQueue {
         });
     }
 
-    /// Queues an offer to transfer a session to another redundancy group.
-    pub(super) fn queue_transfer_offer(&mut self, record: SessionRecord) {
-        if self.transfer_offers.len() < MAX_TRANSFER_OFFERS
-            && self.transfer_offers.iter().all(|it| it.id != record.id)
+    /// Queues an offer to transfer a session to another redundancy group, unless it is queued already.
+    pub(super) fn queue_offer(&mut self, record: SessionRecord) {
+        if self.offers.len() < MAX_TRANSFER_OFFERS
+            && self.offers.iter().all(|it| it.id != record.id)
         {
-            self.transfer_offers.push(record);
+            self.offers.push(record);
         }
     }
 
@@ -115,7 +111,7 @@ impl ChangeQueue {
     }
 
     /// Whether the session in the slot has an unpublished change.
-    pub(super) fn has_unpublished_change(&self, index: u32) -> bool {
+    pub(super) fn is_pending(&self, index: u32) -> bool {
         self.marks.get(index).is_some_and(|mark| mark.changed)
     }
 
@@ -173,7 +169,7 @@ impl SessionTable {
             }
         }
         while out.len() - before < max
-            && let Some(offer) = self.changes.transfer_offers.pop()
+            && let Some(offer) = self.changes.offers.pop()
         {
             out.push(SessionChange::Put(offer));
         }
@@ -182,9 +178,7 @@ impl SessionTable {
 
     /// The number of session changes that are not yet published for replication.
     pub fn pending_changes(&self) -> usize {
-        self.changes.changed_count
-            + self.changes.removals.len()
-            + self.changes.transfer_offers.len()
+        self.changes.changed_count + self.changes.removals.len() + self.changes.offers.len()
     }
 
     /// The number of session removals discarded because they were not published in time.

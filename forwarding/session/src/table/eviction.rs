@@ -65,8 +65,7 @@ struct EvictionCursor {
 }
 
 impl SessionTable {
-    /// Whether `host` has so many sessions that other hosts get priority over it under overload or when the table is
-    /// full.
+    /// Whether `host` has so many sessions that other hosts get priority under overload or when the table is full.
     #[must_use]
     pub fn is_heavy_host(&self, host: IpAddr) -> bool {
         self.hosts.estimate(host) >= HEAVY_HOST_SESSIONS.min(self.max_sessions() / 8)
@@ -99,9 +98,8 @@ impl SessionTable {
             (true, InitiatorSide::External) => &[VictimClass::Unanswered],
             (true, InitiatorSide::Internal) => &[VictimClass::Unanswered, VictimClass::HeavyHost],
         };
-        searches
-            .iter()
-            .find_map(|search| self.search_for_victim(*search, key, shortage, now))
+        let find = |class: &VictimClass| self.search_for_victim(*class, key, shortage, now);
+        searches.iter().find_map(find)
     }
 
     /// Whether a session could be evicted so that a new one with `key` can open. The search cursors are left unchanged.
@@ -112,9 +110,9 @@ impl SessionTable {
         shortage: Shortage,
         now: Instant,
     ) -> bool {
-        let cursors = *self.eviction_scans.0;
+        let cursors = *self.cursors.0;
         let found = self.find_victim(key, opener, shortage, now).is_some();
-        *self.eviction_scans.0 = cursors;
+        *self.cursors.0 = cursors;
         found
     }
 
@@ -170,11 +168,8 @@ impl SessionTable {
             Shortage::NatPorts(_) => self.hasher.hash_one((key.dst, key.protocol)),
         }
         .to_be_bytes();
-        let index = usize::from(hash) % self.eviction_scans.0.len();
-        self.eviction_scans
-            .0
-            .get_mut(index)?
-            .get_mut(search as usize)
+        let index = usize::from(hash) % self.cursors.0.len();
+        self.cursors.0.get_mut(index)?.get_mut(search as usize)
     }
 }
 

@@ -33,7 +33,6 @@ struct PackedKey {
     dst_port: u16,
 }
 
-/// A session's flow keys and next-hop addresses in general form.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct GeneralFlows {
     pub(super) forward: FlowKey,
@@ -115,7 +114,7 @@ impl GeneralFlows {
 }
 
 impl SessionFlows {
-    /// The key with which packets of a direction arrive.
+    /// The flow key with which a session's packets in `direction` arrive.
     #[inline]
     pub(super) fn key(&self, direction: Direction) -> FlowKey {
         match self {
@@ -124,7 +123,6 @@ impl SessionFlows {
         }
     }
 
-    /// Whether `key` is the ingress key of `direction`.
     #[inline]
     pub(super) fn matches(&self, direction: Direction, key: &FlowKey) -> bool {
         match self {
@@ -136,7 +134,6 @@ impl SessionFlows {
         }
     }
 
-    /// The next-hop address of a direction.
     #[inline]
     pub(super) const fn neighbor(&self, direction: Direction) -> IpAddr {
         match (self, direction) {

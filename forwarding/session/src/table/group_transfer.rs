@@ -1,5 +1,5 @@
-//! Transfers a session to the redundancy group that receives most of its traffic, to reduce fabric
-//! load.
+//! Transfers a session to the redundancy group that receives most of its traffic, to reduce the load on
+//! the fabric (forwarding over the HA links).
 //!
 //! 1. The owner offers the session under its next ID and keeps forwarding.
 //! 2. The other node accepts it and publishes that.
@@ -11,17 +11,17 @@ use types::{Direction, Epoch, Giid, GroupId, SessionId, SessionRecord, TcpState,
 
 use super::{SessionMatch, SessionTable};
 
-/// A session is considered for transfer to the other node once per this many of its packets that cross the fabric.
+/// A session is considered for transfer to the other node once per this many of its packets that cross the HA links.
 /// Short sessions are not worth moving.
 const CHECK_INTERVAL_PACKETS: u64 = 1024;
-/// The fixed cost of a packet on the fabric, in bytes, added to its length.
+/// The fixed cost of a packet on the HA links, in bytes, added to its length.
 const PACKET_COST_BYTES: u64 = 256;
-/// The factor by which a session's direction that crosses the fabric must cost more than its other direction for a
+/// The factor by which a session's direction that crosses the HA links must cost more than its other direction for a
 /// transfer, so that a symmetric session is not moved.
 const MIN_COST_RATIO: u64 = 2;
 
 impl SessionTable {
-    /// Offers the session to `group` if that would reduce fabric traffic. Call this after counting a packet relayed by
+    /// Offers the session to `group` if that would unload the HA links. Call this after counting a packet relayed by
     /// that group's node. `peer_can_send` is whether that node can use an interface, and `offloaded` gives the fast
     /// path's traffic in a direction.
     pub fn offer_transfer_if_cheaper(
@@ -51,11 +51,9 @@ impl SessionTable {
         let mut direct = session.volume(other);
         direct.add(offloaded(session, other));
         let successor = session.id().moved_to(group);
-        if let Some(id) = successor
-            .filter(|_| fabric_cost_bytes(crossed) / MIN_COST_RATIO > fabric_cost_bytes(direct))
-        {
-            self.changes
-                .queue_transfer_offer(transfer_offer_record(id, session.record()));
+        let is_cheaper = fabric_cost(crossed) / MIN_COST_RATIO > fabric_cost(direct);
+        if let Some(id) = successor.filter(|_| is_cheaper) {
+            self.changes.queue_offer(as_offer(id, session.record()));
         }
     }
 }
@@ -75,10 +73,10 @@ pub(super) fn close_state_offer(
         && former.id.is_same_flow(successor.id);
     let id = successor.id.moved_to(successor.id.group());
     let id = id.filter(|_| is_missed)?;
-    Some(transfer_offer_record(id, former.clone()))
+    Some(as_offer(id, former.clone()))
 }
 
-fn transfer_offer_record(id: SessionId, record: SessionRecord) -> SessionRecord {
+fn as_offer(id: SessionId, record: SessionRecord) -> SessionRecord {
     SessionRecord {
         id,
         epoch: Epoch::SESSION_OFFER,
@@ -87,7 +85,8 @@ fn transfer_offer_record(id: SessionId, record: SessionRecord) -> SessionRecord 
     }
 }
 
-const fn fabric_cost_bytes(volume: TrafficCounts) -> u64 {
+/// The cost of sending `volume` over the HA links, in bytes.
+const fn fabric_cost(volume: TrafficCounts) -> u64 {
     let fixed = volume.packets.saturating_mul(PACKET_COST_BYTES);
     fixed.saturating_add(volume.bytes)
 }

@@ -1,4 +1,4 @@
-//! Applies replicated changes idempotently. The record with the newest rank wins.
+//! Applies replicated changes idempotently. The record with the highest (epoch, version) wins.
 
 use core::cmp::Ordering;
 
@@ -40,10 +40,8 @@ impl SessionTable {
             return InstallOutcome::Stale;
         }
         let known = self.find(change.id());
-        let known_rank = known
-            .and_then(|slot| self.get(slot))
-            .map(Session::epoch_and_version);
-        if known_rank.is_some_and(|rank| rank >= change.rank()) {
+        let session = known.and_then(|slot| self.get(slot));
+        if session.is_some_and(|it| it.epoch_and_version() >= change.rank()) {
             return InstallOutcome::Stale;
         }
         match (change, known) {
@@ -100,13 +98,13 @@ impl SessionTable {
             if let Some(ended) = ended.as_ref().filter(must_publish_removal) {
                 self.changes.queue_removal(ended);
                 if let Some(offer) = group_transfer::close_state_offer(ended, record) {
-                    self.changes.queue_transfer_offer(offer);
+                    self.changes.queue_offer(offer);
                 }
             }
             // It is no collision if the same flow only gets a new ID.
             let is_another = |ended: &SessionRecord| ended.original_key() != record.original_key();
             self.nat_collisions += u64::from(ended.as_ref().is_some_and(is_another));
-            self.moves_in += u64::from(ended.is_some() && record.is_offer());
+            self.transfers_in += u64::from(ended.is_some() && record.is_offer());
             gone.extend(ended);
         }
         if self.sessions.len() >= self.limits.max_sessions {
@@ -128,7 +126,7 @@ impl SessionTable {
 
     /// The number of sessions that the other node has transferred to a redundancy group of this node.
     pub const fn transfers_in(&self) -> u64 {
-        self.moves_in
+        self.transfers_in
     }
 
     /// Whether the existing session `holder` wins over `record`, which claims the same flow keys. Epochs of different
@@ -183,7 +181,7 @@ impl SessionTable {
             offload::evict_offloaded(session, &mut self.evicted_flows);
         }
         self.accounting
-            .update_session(session, |it| it.update_from_record(record.clone(), now));
+            .update(session, |it| it.update_from_record(record.clone(), now));
         if !session.is_offloadable() {
             offload::evict_offloaded(session, &mut self.evicted_flows);
         }

@@ -1,8 +1,7 @@
 //! Moves sessions between the tables of a node when the number of workers changes.
 //!
-//! A table's size depends on its share of the flows, so each worker starts a new table and drains
-//! the old one in the background. A session keeps its counters, unpublished changes and offload
-//! state.
+//! A table's size depends on its share of the flows, so each worker starts a new table and drains the old one in the
+//! background. A session keeps its counters, unpublished changes and offload state.
 
 use types::{Direction, Epoch, FlowKey, GroupId, Instant, PerGroup, SessionRecord};
 
@@ -59,7 +58,7 @@ impl SessionTable {
 
     /// Removes the session in the slot with `index` for migration, if there is one.
     pub fn extract_at(&mut self, index: u32) -> Option<MigratingSession> {
-        let is_changed = self.changes.has_unpublished_change(index);
+        let is_changed = self.changes.is_pending(index);
         let session = self.detach_session(index)?;
         Some(MigratingSession {
             session,
@@ -98,12 +97,11 @@ impl SessionTable {
         for direction in [Direction::Forward, Direction::Reverse] {
             // A session that already has these keys was opened by mistake during the migration. It is the younger one,
             // and is removed.
-            if let Some(hit) = self.lookup(&session.key(direction)) {
-                let record = self.remove_unpublished(hit.slot.0);
-                if let Some(record) = &record {
-                    self.publish_removal(record);
-                }
-                gone.extend(record);
+            if let Some(hit) = self.lookup(&session.key(direction))
+                && let Some(record) = self.remove_unpublished(hit.slot.0)
+            {
+                self.publish_removal(&record);
+                gone.push(record);
             }
         }
         let since = self.ownership(session.id()).active_since;

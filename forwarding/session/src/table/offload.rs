@@ -1,8 +1,7 @@
 //! Decides when a flow is offloaded to the fast path and when it is evicted.
 //!
-//! A direction is offloaded once the session state is stable and a second packet has arrived, so a
-//! single request and reply pay no offload cost. After that the table sees only packets that XDP
-//! passes on, such as FINs and fragments.
+//! A direction is offloaded once the session state is stable and a second packet has arrived, so a single request and
+//! reply pay no offload cost. After that the table sees only packets that XDP passes on, such as FINs and fragments.
 
 use core::num::NonZeroU8;
 
@@ -12,12 +11,11 @@ use super::{Session, SessionMatch, SessionTable, Slot};
 
 /// The number of packets after which a session's direction is offloaded to the fast path.
 const MIN_PACKETS_TO_OFFLOAD: u64 = 2;
-/// The maximum number of packets of an offloaded flow that user space handles before it checks the flow's fast path
-/// entry again.
+/// The maximum number of packets of an offloaded flow that user space handles before it rechecks its BPF map entry.
 const RECHECK_INTERVAL_PACKETS: u64 = 1_024;
 
-/// For each direction of a session, the configuration generation in which it was offloaded, reduced to one of 255
-/// values; `None` if it is not offloaded.
+/// For each direction of a session, the configuration generation (a counter of changes) in which it was offloaded,
+/// reduced to one of 255 values; `None` if it is not offloaded.
 ///
 /// Two generations may share a value. The flow is then offloaded again a few packets later.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -94,10 +92,8 @@ impl SessionTable {
         let again = packets.is_power_of_two() || packets.is_multiple_of(RECHECK_INTERVAL_PACKETS);
         let due = packets >= MIN_PACKETS_TO_OFFLOAD && (!known || again);
         // Most half-closed connections end at once. One that continues returns to the fast path.
-        let is_half_closed = matches!(
-            session.connection_state(),
-            (Some(types::TcpState::FinWait(_)), true)
-        );
+        let state = session.connection_state();
+        let is_half_closed = matches!(state, (Some(types::TcpState::FinWait(_)), true));
         let continues = is_half_closed
             && packets.is_multiple_of(RECHECK_INTERVAL_PACKETS)
             && session.needs_only_rewrite();
@@ -159,27 +155,25 @@ fn mark_offloaded(
     generation: u16,
     evicted_flows: &mut Vec<EvictedFlow>,
 ) {
-    if session.is_offloaded(direction) {
-        evicted_flows.push(evicted_flow(session, direction));
-    }
+    evict_direction(session, direction, evicted_flows);
     session.offloaded.set(direction, generation);
 }
 
-fn evicted_flow(session: &Session, direction: Direction) -> EvictedFlow {
-    EvictedFlow {
-        ingress: session.ingress_interface(direction),
-        key: session.key(direction),
-        session: session.id(),
-        direction,
+fn evict_direction(session: &Session, direction: Direction, evicted_flows: &mut Vec<EvictedFlow>) {
+    if session.is_offloaded(direction) {
+        evicted_flows.push(EvictedFlow {
+            ingress: session.ingress_interface(direction),
+            key: session.key(direction),
+            session: session.id(),
+            direction,
+        });
     }
 }
 
 /// Queues the session's offloaded flows for [`SessionTable::next_evicted_flow`].
 pub(super) fn evict_offloaded(session: &mut Session, evicted_flows: &mut Vec<EvictedFlow>) {
     for direction in [Direction::Forward, Direction::Reverse] {
-        if session.is_offloaded(direction) {
-            evicted_flows.push(evicted_flow(session, direction));
-        }
+        evict_direction(session, direction, evicted_flows);
     }
     session.offloaded = OffloadMarks::default();
 }

@@ -10,8 +10,7 @@ pub(super) struct Ownership {
     pub(super) is_active: bool,
     /// When this node became active. No session of the group counts as idle before this time.
     pub(super) active_since: Instant,
-    /// The epoch with which session changes have been stamped since this node became active; `None` until the first
-    /// change.
+    /// The epoch with which session changes are stamped since this node became active; `None` before the first.
     pub(super) epoch: Option<Epoch>,
 }
 
@@ -39,7 +38,6 @@ impl SessionTable {
         }
     }
 
-    /// This node's ownership of the group of the session `id`.
     pub(super) fn ownership(&self, id: SessionId) -> Ownership {
         self.ownerships[id.group()]
     }

@@ -8,7 +8,7 @@ use svr::{Cipher, DuplicationSequence, MetadataHandshake};
 use types::peering::WaypointPair;
 use types::{Direction, FlowKey, Instant, SvrRole, SvrSessionInfo};
 
-use super::{Hops, Session, SessionTable, Slot, offload, pack_slot_direction};
+use super::{Hops, Session, SessionTable, Slot, offload, pack_entry};
 
 /// The additional state of a session that is routed through an SVR peer.
 #[derive(Debug)]
@@ -53,7 +53,8 @@ impl Session {
         peered.is_some_and(|it| it.peering.end.to_peer() == direction)
     }
 
-    /// The session's waypoints as this router sees them; `end` is this router's role in the session.
+    /// The session's waypoints (the addresses and ports used between the SVR routers) as this router sees them;
+    /// `end` is this router's role in the session.
     pub fn waypoints(&self, end: SvrRole) -> WaypointPair {
         WaypointPair::from_inbound_key(&self.key(end.from_peer()))
     }
@@ -71,8 +72,7 @@ impl Session {
         self.svr_state().is_some_and(|it| it.peering.encrypted)
     }
 
-    /// Whether the session's packets need only header rewriting: no metadata, encryption, duplication or echo
-    /// encapsulation.
+    /// Whether the session needs only header rewriting: no metadata, encryption, duplication or echo encapsulation.
     pub(super) fn needs_only_rewrite(&self) -> bool {
         let peered = self.svr_state();
         peered.is_none_or(|it| {
@@ -107,8 +107,7 @@ impl SessionTable {
         }
     }
 
-    /// A session's SVR metadata handshake, for operations that cause no state transition; use `step_handshake` for
-    /// those that do.
+    /// A session's SVR metadata handshake, for operations without a state transition; see `step_handshake`.
     pub fn handshake_mut(&mut self, slot: Slot) -> Option<&mut MetadataHandshake> {
         let peered = self.sessions.get_mut(slot.0)?.svr_state.as_mut()?;
         Some(&mut peered.handshake)
@@ -149,17 +148,14 @@ impl SessionTable {
         hops: Hops,
         now: Instant,
     ) -> bool {
-        let found = self
-            .get(slot)
-            .and_then(|it| Some((it, &it.svr_state()?.peering)));
+        let session = self.get(slot);
+        let found = session.and_then(|it| Some((it, &it.svr_state()?.peering)));
         let Some((session, peering)) = found else {
             return false;
         };
         let direction = peering.end.from_peer();
-        let (old, new) = (
-            session.key(direction),
-            view.inbound_key(peering.transport()),
-        );
+        let old = session.key(direction);
+        let new = view.inbound_key(peering.transport());
         if old == new && session.hops() == hops {
             return true;
         }
@@ -170,12 +166,12 @@ impl SessionTable {
             Direction::Forward => (new, session.key(Direction::Reverse)),
             Direction::Reverse => (session.key(Direction::Forward), new),
         };
-        let entry = pack_slot_direction(slot.0, direction);
+        let entry = pack_entry(slot.0, direction);
         self.key_index.remove(self.hash_key(&old), entry);
         self.key_index.insert(self.hash_key(&new), entry);
         if let Some(session) = self.sessions.get_mut(slot.0) {
             offload::evict_offloaded(session, &mut self.evicted_flows);
-            self.accounting.update_session(session, |it| {
+            self.accounting.update(session, |it| {
                 it.set_keys(forward, reverse, hops);
                 it.set_hops(hops, now);
             });

@@ -4,11 +4,10 @@ use core::time::Duration;
 
 use types::{Direction, Instant, SessionRecord};
 
-use super::{Session, SessionTable, Slot, offload, pack_slot_direction};
+use super::{Session, SessionTable, Slot, offload, pack_entry};
 
 impl SessionTable {
-    /// Ends a session at once, and publishes its removal. Returns its record, so that the caller can release its NAT
-    /// mapping.
+    /// Ends a session at once, and publishes its removal. Returns its record, for the release of its NAT mapping.
     pub fn remove(&mut self, slot: Slot) -> Option<SessionRecord> {
         let session = self.sessions.get(slot.0)?;
         self.accounting.account_for(session).breakdown.ended += 1;
@@ -71,8 +70,7 @@ impl SessionTable {
         true
     }
 
-    /// When the next idle timer is due; `None` if none is within `horizon` of the last call of
-    /// [`SessionTable::expire`].
+    /// When the next idle timer is due; `None` if none is within `horizon` of the last [`SessionTable::expire`].
     pub fn next_timer(&self, horizon: Duration) -> Option<Instant> {
         self.timer_wheel.next_timer(horizon)
     }
@@ -83,18 +81,15 @@ impl SessionTable {
         let ownership = self.ownership(session.id());
         let last = session.last_seen().max(offloaded.unwrap_or_default());
         let timeout = session.effective_idle_timeout(&self.limits);
-        ownership
-            .is_active
-            .then(|| last.max(ownership.active_since) + timeout)
+        let expiry = || last.max(ownership.active_since) + timeout;
+        ownership.is_active.then(expiry)
     }
 
     /// Removes a session and evicts its offloaded flows, without publishing the removal.
     pub(super) fn remove_unpublished(&mut self, index: u32) -> Option<SessionRecord> {
         let mut session = self.detach_session(index)?;
-        let rest = self
-            .traffic_scan
-            .take_snapshot(index)
-            .final_traffic(&session);
+        let snapshot = self.traffic_scan.take_snapshot(index);
+        let rest = snapshot.final_traffic(&session);
         self.accounting.add_traffic(&session, rest);
         offload::evict_offloaded(&mut session, &mut self.evicted_flows);
         Some(session.record())
@@ -108,8 +103,7 @@ impl SessionTable {
         self.hosts.add(session.original_key().src.ip, -1);
         for direction in [Direction::Forward, Direction::Reverse] {
             let key = self.hash_key(&session.key(direction));
-            self.key_index
-                .remove(key, pack_slot_direction(index, direction));
+            self.key_index.remove(key, pack_entry(index, direction));
         }
         self.id_index.remove(self.hash_id(session.id()), index);
         self.timer_wheel.disarm(index);

@@ -52,8 +52,7 @@ pub struct Hops {
     pub reverse: Hop,
 }
 
-/// A session table entry: the fields of the replicated record in a compact layout, and node-local state such as
-/// counters.
+/// A session table entry: the replicated record in a compact layout, and node-local state such as counters.
 #[derive(Debug)]
 pub struct Session {
     flows: SessionFlows,
@@ -84,7 +83,7 @@ impl Session {
     pub(super) fn open(new: NewSession, now: Instant) -> Self {
         let record = SessionRecord {
             id: new.id,
-            // `stamp` sets the owner, epoch and version when the session is first published.
+            // `apply_stamp` sets the owner, epoch and version when the session is first published.
             owner: NodeId(0),
             epoch: Epoch::NONE,
             version: 0,
@@ -225,7 +224,6 @@ impl Session {
         self.flows.key(direction)
     }
 
-    /// Whether `key` is the session's flow key for `direction`.
     #[inline]
     pub(super) fn matches(&self, direction: Direction, key: &FlowKey) -> bool {
         self.flows.matches(direction, key)
@@ -269,8 +267,7 @@ impl Session {
         }
     }
 
-    /// Whether `direction` is offloaded, so that the fast path may have forwarded packets that are not yet counted
-    /// here.
+    /// Whether `direction` is offloaded, so that the fast path may have forwarded packets not yet counted here.
     pub const fn is_offloaded(&self, direction: Direction) -> bool {
         self.offloaded.for_direction(direction).is_some()
     }
@@ -340,8 +337,7 @@ impl Session {
         }
     }
 
-    /// Whether the session's egress is its ingress interface, without NAT or SVR, so that replies can bypass the
-    /// router.
+    /// Whether the session leaves by its ingress interface without NAT or SVR, so that replies can bypass the router.
     fn is_one_armed(&self) -> bool {
         self.ingress == self.forward_interface
             && self.svr_state.is_none()
@@ -383,9 +379,8 @@ impl Session {
         self.last_seen = now;
         self.forward_interface = forward.interface;
         self.reverse_interface = reverse.interface;
-        self.flows = self
-            .flows
-            .with_neighbors(forward.neighbor, reverse.neighbor);
+        let flows = &self.flows;
+        self.flows = flows.with_neighbors(forward.neighbor, reverse.neighbor);
     }
 
     pub(super) fn set_keys(&mut self, forward: FlowKey, reverse: FlowKey, hops: Hops) {
@@ -416,14 +411,12 @@ impl Session {
 
     /// Replaces the record with a newer one that has the same flow keys, keeping the counters and offload state.
     pub(super) fn update_from_record(&mut self, record: SessionRecord, now: Instant) {
-        let (forward_volume, reverse_volume, offloaded) =
-            (self.forward_volume, self.reverse_volume, self.offloaded);
         // The replay windows must outlive an update from the other node.
         let cipher = self.svr_state.as_mut().and_then(|it| it.cipher.take());
         *self = Self {
-            forward_volume,
-            reverse_volume,
-            offloaded,
+            forward_volume: self.forward_volume,
+            reverse_volume: self.reverse_volume,
+            offloaded: self.offloaded,
             ..Self::from_record(record, now)
         };
         if let Some(peered) = &mut self.svr_state {

@@ -1,5 +1,4 @@
-//! Remembers recently ended sessions, so that late updates from the previously active node cannot
-//! recreate them.
+//! Remembers recently ended sessions, so that late updates from the previously active node cannot recreate them.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -41,8 +40,7 @@ impl Tombstones {
     /// Whether `record` was written before its session ended on this node. A record with a later epoch was not: the
     /// peer node was active in between and kept the session alive.
     pub(super) fn is_obsolete(&self, record: &SessionRecord) -> bool {
-        self.epochs
-            .get(&record.id)
-            .is_some_and(|ended| record.epoch <= *ended)
+        let ended = self.epochs.get(&record.id);
+        ended.is_some_and(|ended| record.epoch <= *ended)
     }
 }

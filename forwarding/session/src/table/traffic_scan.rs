@@ -1,10 +1,8 @@
-//! Measures traffic by scanning the table incrementally and comparing each session's counters with
-//! the previous round. This adds no per-packet work and includes the fast path, which counts only
-//! per flow.
+//! Measures traffic by scanning the table incrementally and comparing each session's counters with the previous round.
+//! This adds no per-packet work and includes the fast path, which counts only per flow.
 //!
-//! A round takes one second, or longer at about 8,000 offloaded sessions per second. Offloaded
-//! traffic between a session's last scan and its end is not counted, unless a FIN evicted the flow
-//! first.
+//! A round takes one second, or longer at about 8,000 offloaded sessions per second. Offloaded traffic between a
+//! session's last scan and its end is not counted, unless a FIN evicted the flow first.
 
 use core::time::Duration;
 
@@ -43,8 +41,7 @@ impl Traffic {
     }
 }
 
-/// A session's traffic counters at its last scan. They are stored outside `Session`, so that a standby needs no memory
-/// for them.
+/// A session's traffic counters at its last scan. They are outside `Session` to save a standby's memory.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(super) struct CounterSnapshot {
     bytes: [u64; 2],
@@ -61,14 +58,11 @@ impl CounterSnapshot {
         let packets = u32::try_from(packets).unwrap_or_default();
         let [forward_before, reverse_before] = self.bytes;
         let is_monotonic = forward.bytes >= forward_before && reverse.bytes >= reverse_before;
+        let added = packets.wrapping_sub(self.packets);
         let traffic = Traffic {
             forward_bytes: forward.bytes.saturating_sub(forward_before),
             reverse_bytes: reverse.bytes.saturating_sub(reverse_before),
-            packets: if is_monotonic {
-                packets.wrapping_sub(self.packets).into()
-            } else {
-                0
-            },
+            packets: if is_monotonic { added.into() } else { 0 },
         };
         (self.bytes, self.packets) = ([forward.bytes, reverse.bytes], packets);
         traffic

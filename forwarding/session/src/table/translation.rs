@@ -48,8 +48,7 @@ impl Translation {
         })
     }
 
-    /// The ingress key of the responder's packets; `None` unless source NAT makes it differ from the reversed inside
-    /// key.
+    /// The ingress flow key of the responder's packets; `None` without source NAT.
     pub fn reply_key(&self) -> Option<FlowKey> {
         Some(FlowKey {
             dst: self.source?,

@@ -1,5 +1,4 @@
-//! Tests group transfers of one connection whose dominant direction alternates while replication
-//! lags.
+//! Tests group transfers of one connection whose dominant direction alternates while replication lags.
 
 use std::collections::BTreeMap;
 

@@ -6,8 +6,7 @@ use types::Instant;
 
 use super::HealthEvent;
 
-/// A session is reported as lost after this many requests without a reply. The session is kept, and the retries
-/// continue.
+/// A session is reported as lost after this many requests without a reply. It is kept, and retries continue.
 const LOST_AFTER_ATTEMPTS: u8 = 3;
 
 /// The state of an SVR session's metadata handshake.
@@ -30,8 +29,7 @@ pub enum State {
     Resync(RetryState),
     /// The responder's path is down, and only the initiator can choose another.
     ResponderPathDown,
-    /// The initiator has chosen another path, and needs the sequence numbers of a TCP segment to move the session
-    /// there.
+    /// The initiator has chosen another path, and needs a TCP segment's sequence numbers to move the session there.
     AwaitingMove,
 }
 

@@ -30,7 +30,6 @@ pub struct Lease {
     pub expires_ms: u64,
 }
 
-/// Why an offered lease is unusable.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub(crate) enum OfferError {
     #[error("the offer has no valid {0}")]
@@ -50,10 +49,9 @@ impl Lease {
         next_hop: MacAddr,
         sent_ms: u64,
     ) -> Result<Self, OfferError> {
-        let address = reply
-            .option_address(option::SUBNET_MASK)
-            .and_then(|mask| Ipv4Net::with_netmask(reply.yiaddr, mask).ok());
-        let address = address
+        let mask = reply.option_address(option::SUBNET_MASK);
+        let address = mask
+            .and_then(|mask| Ipv4Net::with_netmask(reply.yiaddr, mask).ok())
             .filter(|it| it.prefix_len() >= 8)
             .ok_or(OfferError::MissingOption("subnet mask"))?;
         let is_host = |ip: Ipv4Addr| {
@@ -64,9 +62,8 @@ impl Lease {
         if !is_host(address.addr()) {
             return Err(OfferError::InvalidAddress(address));
         }
-        let gateway = reply
-            .option_address(option::ROUTER)
-            .filter(|it| !it.is_unspecified());
+        let router = reply.option_address(option::ROUTER);
+        let gateway = router.filter(|it| !it.is_unspecified());
         if let Some(gateway) = gateway.filter(|it| !is_host(*it) || *it == address.addr()) {
             return Err(OfferError::InvalidGateway(gateway, address));
         }
@@ -128,16 +125,13 @@ impl Lease {
 
     /// Refuses a lease that overlaps one of `subnets`.
     pub(crate) fn check_overlap(&self, subnets: &[Ipv4Net]) -> Result<(), OfferError> {
-        let overlap = subnets
-            .iter()
-            .find(|it| it.contains(&self.address) || self.address.contains(*it));
-        overlap.map_or(Ok(()), |it| {
-            Err(OfferError::SubnetOverlap(self.address, it.trunc()))
-        })
+        let own = self.address;
+        let mut others = subnets.iter();
+        let overlap = others.find(|it| it.contains(&own) || own.contains(*it));
+        overlap.map_or(Ok(()), |it| Err(OfferError::SubnetOverlap(own, it.trunc())))
     }
 
-    /// The lease's address, gateway and resolvers, which enter the running configuration. A renewal does not change
-    /// them.
+    /// The lease's address, gateway and resolvers, for the running configuration. A renewal does not change them.
     pub(crate) fn settings(&self) -> LeasedAddress {
         LeasedAddress {
             address: self.address,

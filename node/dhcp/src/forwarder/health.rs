@@ -28,8 +28,7 @@ pub(super) struct DnsmasqHealth {
     failure_weight: u8,
     /// The times of dnsmasq's first and last answer to a health check since its last failure.
     answer_times: Option<(Instant, Instant)>,
-    /// How long dnsmasq must answer health checks to clear the fault. It exceeds the uptime of the processes that
-    /// failed.
+    /// How long dnsmasq must answer health checks to clear the fault. It exceeds the failed processes' uptime.
     probation: Duration,
 }
 

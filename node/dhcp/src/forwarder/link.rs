@@ -134,10 +134,8 @@ impl<P: DnsPort> DnsmasqLink<P> {
 
     /// Sends a health check query to dnsmasq. A send error counts as an unanswered query.
     pub(super) async fn send_health_check(&mut self) {
-        let (query, dnsmasq) = (
-            build_query(HEALTH_QUESTION),
-            (Ipv4Addr::LOCALHOST, DNS_PORT),
-        );
+        let query = build_query(HEALTH_QUESTION);
+        let dnsmasq = (Ipv4Addr::LOCALHOST, DNS_PORT);
         let _may_fail = self.health_socket.send_to(&query, dnsmasq).await;
     }
 
@@ -157,9 +155,8 @@ impl<P: DnsPort> DnsmasqLink<P> {
             // Each probe has a new port, because a translated session may have the last one.
             let send = async {
                 let socket = bind_in_namespace(namespace, query_source(resolver)).await?;
-                socket
-                    .send_to(&build_query(ROOT_QUESTION), (resolver, DNS_PORT))
-                    .await?;
+                let query = build_query(ROOT_QUESTION);
+                socket.send_to(&query, (resolver, DNS_PORT)).await?;
                 io::Result::Ok(socket)
             };
             match send.await {
@@ -173,9 +170,8 @@ impl<P: DnsPort> DnsmasqLink<P> {
 }
 
 async fn bind_in_namespace(namespace: &Namespace, address: IpAddr) -> io::Result<UdpSocket> {
-    let socket = namespace
-        .run(move || std::net::UdpSocket::bind((address, 0)))
-        .await?;
+    let bind = move || std::net::UdpSocket::bind((address, 0));
+    let socket = namespace.run(bind).await?;
     socket.set_nonblocking(true)?;
     UdpSocket::from_std(socket)
 }

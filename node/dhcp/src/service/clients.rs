@@ -31,10 +31,8 @@ impl Clients {
         context.status.clients.clear();
         for (&interface, id) in &plan.clients {
             if let Some(mac) = context.serving_mac(interface) {
-                let mut client = before
-                    .remove(&interface)
-                    .filter(|it| it.mac == mac)
-                    .unwrap_or_else(|| Client::new(mac, id.clone(), now.ms));
+                let running = before.remove(&interface).filter(|it| it.mac == mac);
+                let mut client = running.unwrap_or_else(|| Client::new(mac, id.clone(), now.ms));
                 maintain_lease(context, &mut client, interface, &subnets);
                 self.0.insert(interface, client);
             }
@@ -56,8 +54,7 @@ impl Clients {
         (leases, resolvers)
     }
 
-    /// Passes a server's reply to the DHCP client on `interface`. An offer must not overlap the other interfaces'
-    /// current `leases`.
+    /// Passes a server's reply to the DHCP client on `interface`. An offer must not overlap other `leases`.
     pub(super) fn receive(
         &mut self,
         context: &mut Context<impl Network>,
@@ -75,11 +72,10 @@ impl Clients {
             ReplyOutcome::Ignored => return context.counters(interface).ignored += 1,
             ReplyOutcome::OfferAccepted => return,
             ReplyOutcome::Leased(lease) => Some(lease),
-            ReplyOutcome::Revoked => context
-                .store
-                .table
-                .client_lease(interface)
-                .map(Lease::withdrawn),
+            ReplyOutcome::Revoked => {
+                let lease = context.store.table.client_lease(interface);
+                lease.map(Lease::withdrawn)
+            }
         };
         if let Some(answer) = &client.last_result {
             let now = context.now();
@@ -98,14 +94,12 @@ fn maintain_lease(
     subnets: &[Ipv4Net],
 ) {
     let (now, table) = (context.now(), &mut context.store.table);
-    client
-        .last_result
-        .take_if(|it| !it.is_withdrawn() && it.expires_ms <= now.ms);
+    let has_expired = |it: &mut Lease| !it.is_withdrawn() && it.expires_ms <= now.ms;
+    client.last_result.take_if(has_expired);
     // A returning peer's old record has a higher version if its clock was ahead.
+    let stored_end = table.client_lease(interface).map(|it| it.expires_ms);
     if let Some(answer) = &client.last_result
-        && table
-            .client_lease(interface)
-            .is_none_or(|it| it.expires_ms != answer.expires_ms)
+        && stored_end != Some(answer.expires_ms)
     {
         table.set_client_lease(interface, answer, now);
     }

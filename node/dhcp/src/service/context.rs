@@ -28,9 +28,8 @@ impl<N: Network> Context<N> {
 
     /// The source MAC address on `interface`, while this node is active and has a carrier there.
     pub(super) fn serving_mac(&self, interface: Giid) -> Option<MacAddr> {
-        self.network
-            .active_mac(interface)
-            .filter(|_| self.network.has_link(interface))
+        let mac = self.network.active_mac(interface);
+        mac.filter(|_| self.network.has_link(interface))
     }
 
     /// Sends a message, if this node is still active on `interface`.

@@ -92,9 +92,8 @@ impl Servers {
             }
             is_serving
         });
-        let ready = self
-            .awaiting_probe
-            .extract_if(.., |(address, _)| !self.probes.is_running(*address));
+        let waiting = &mut self.awaiting_probe;
+        let ready = waiting.extract_if(.., |(address, _)| !self.probes.is_running(*address));
         for (_, request) in ready.collect::<Vec<_>>() {
             self.process_request(context, request, true);
         }
@@ -110,7 +109,7 @@ impl Servers {
     pub(super) fn clear_exhausted(&mut self, context: &mut Context<impl Network>) {
         let (now_ms, table) = (context.now().ms, &context.store.table);
         self.probes.prune(now_ms);
-        context.status.pool_exhausted_at_ms.retain(|giid, at_ms| {
+        context.status.exhausted_at.retain(|giid, at_ms| {
             let server = context.plan.servers.get(giid);
             now_ms < *at_ms + EXHAUSTED_HOLD_MS
                 && server.is_some_and(|it| !has_free_address(it, table, &self.probes, now_ms))
@@ -137,10 +136,7 @@ impl Servers {
         let decision = request.map_or(Decision::Ignore, |it| it.decide(table, &mut self.offers));
         tracing::debug!(client = %message.chaddr, ?decision, "DHCP request");
         if decision == Decision::PoolExhausted {
-            context
-                .status
-                .pool_exhausted_at_ms
-                .insert(interface, now.ms);
+            context.status.exhausted_at.insert(interface, now.ms);
         }
         let reply = reply::compose_reply(server, message, decision);
         let reply = reply.map(|it| OutgoingMessage::to_client(server.address.addr(), it));

@@ -5,8 +5,7 @@ use types::MacAddr;
 
 use crate::time::{ExpiryAndTimer, Now, Timer};
 
-/// How long an address stays reserved after its lease ends, because clients start their lease timers later than the
-/// server.
+/// How long an address stays reserved after its lease ends, because clients start their timers after the server.
 pub(crate) const LEASE_GRACE_MS: u64 = 30_000;
 
 /// The identity of a DHCP client that holds or requests a lease.
@@ -75,9 +74,8 @@ impl Binding {
     }
 
     pub(super) fn timers(&mut self) -> impl Iterator<Item = ExpiryAndTimer<'_>> {
-        self.grants
-            .iter_mut()
-            .map(|it| (it.expires_ms, &mut it.timer))
+        let grants = self.grants.iter_mut();
+        grants.map(|it| (it.expires_ms, &mut it.timer))
     }
 
     /// Whether the host may still be using the address.

@@ -20,8 +20,8 @@ pub struct LeaseUpdate {
     client_leases: BTreeMap<Giid, ClientLeaseRecord>,
     /// Addresses that the receiver owns, each with the host to which the sender requests it be assigned.
     claims: Vec<(Ipv4Addr, Host)>,
-    /// Set if this update completes the transfer of the sender's table: the receiver's incarnation, for which that
-    /// holds.
+    /// Set if this update completes the transfer of the sender's table: the ID of the receiver's process run
+    /// to which the table was sent.
     completes_sync_for: Option<u64>,
     #[serde(
         serialize_with = "RemainingTimes::write_extension",
@@ -32,11 +32,8 @@ pub struct LeaseUpdate {
 
 impl LeaseUpdate {
     fn timers(&mut self) -> impl Iterator<Item = ExpiryAndTimer<'_>> {
-        binding_timers(&mut self.bindings).chain(
-            self.client_leases
-                .values_mut()
-                .map(ClientLeaseRecord::expiry_and_timer),
-        )
+        let leases = self.client_leases.values_mut();
+        binding_timers(&mut self.bindings).chain(leases.map(ClientLeaseRecord::expiry_and_timer))
     }
 }
 
@@ -46,7 +43,7 @@ fn binding_timers(
     bindings.iter_mut().flat_map(|(_, it)| it.timers())
 }
 
-/// Confirms that the peer has merged an [`LeaseUpdate`], and saved it if its disk works.
+/// Confirms that the peer has merged a [`LeaseUpdate`], and saved it if its disk works.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Acknowledgement {
     incarnation: u64,
@@ -66,15 +63,9 @@ impl LeaseTable {
         claims: Vec<(Ipv4Addr, Host)>,
         now_ms: u64,
     ) -> LeaseUpdate {
-        let addresses: Vec<_> = self
-            .unacknowledged
-            .iter()
-            .copied()
-            .take(MAX_UPDATE_BINDINGS)
-            .collect();
-        let bindings = addresses
-            .into_iter()
-            .filter_map(|it| self.export_binding(it));
+        let batch = self.unacknowledged.iter().take(MAX_UPDATE_BINDINGS);
+        let addresses: Vec<_> = batch.copied().collect();
+        let bindings = addresses.iter().filter_map(|it| self.export_binding(*it));
         let bindings = bindings.collect();
         let is_last = self.unacknowledged.len() <= MAX_UPDATE_BINDINGS;
         let mut update = LeaseUpdate {
@@ -89,8 +80,7 @@ impl LeaseTable {
         update
     }
 
-    /// Merges the peer's update, and returns its acknowledgement; `None` if the nodes disagree about which addresses
-    /// each owns.
+    /// Merges the peer's update, and returns its acknowledgement; `None` if they disagree on who owns which addresses.
     pub(crate) fn receive_update(
         &mut self,
         update: &LeaseUpdate,
@@ -141,14 +131,9 @@ impl LeaseTable {
                 self.unacknowledged.remove(address);
             }
         }
-        answer
-            .remaining_times
-            .restore_timers(binding_timers(&mut answer.bindings), now);
-        self.merge_bindings(
-            answer.bindings,
-            answer.remaining_times.is_measured(),
-            now.ms,
-        );
+        let times = answer.remaining_times;
+        times.restore_timers(binding_timers(&mut answer.bindings), now);
+        self.merge_bindings(answer.bindings, times.is_measured(), now.ms);
         let is_complete = update.completes_sync_for == Some(answer.incarnation);
         self.is_synchronized |= is_complete;
         is_complete

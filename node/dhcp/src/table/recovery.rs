@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use super::{LeaseTable, PersistentLeases, PoolShare};
+use super::{Binding, LeaseTable, PersistentLeases, PoolShare};
 use crate::time::Now;
 
 /// After the loss of the lease file, how long new assignments wait for the next batch of the peer's lease table.
@@ -14,14 +14,12 @@ pub(super) struct RecoveryState {
     awaits_peer_until_ms: u64,
     /// The monotonic time until which hosts may hold leases that neither node has recorded.
     adopts_until_ms: u64,
-    /// The addresses whose bindings come from an outdated lease file, and which may since have been leased to other
-    /// hosts.
+    /// The addresses whose bindings come from an outdated lease file, and may since have gone to other hosts.
     pub(super) unconfirmed: BTreeSet<Ipv4Addr>,
 }
 
 impl LeaseTable {
-    /// Records that the router is new or restored, so that hosts may hold unknown leases for `lease_ms`, the longest
-    /// lease time.
+    /// Records that the router is new or restored, so that hosts may hold unknown leases for up to `lease_ms`.
     pub(crate) fn mark_new(&mut self, now: Now, lease_ms: u64) {
         self.recovery.adopts_until_ms = now.ms + lease_ms;
     }
@@ -63,10 +61,8 @@ impl LeaseTable {
 
     /// Whether the host `id` is known to hold a lease on `address`, which then needs no probe.
     pub(crate) fn is_held_by(&self, address: Ipv4Addr, id: &[u8], now_ms: u64) -> bool {
-        !self.recovery.unconfirmed.contains(&address)
-            && self
-                .get(address)
-                .is_some_and(|it| it.host.id == id && it.is_live(now_ms))
+        let is_held = |it: &Binding| it.host.id == id && it.is_live(now_ms);
+        !self.recovery.unconfirmed.contains(&address) && self.get(address).is_some_and(is_held)
     }
 
     /// Merges the contents of a lease file that could not be read at startup.

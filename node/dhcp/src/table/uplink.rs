@@ -39,8 +39,7 @@ impl LeaseTable {
         Some(lease.ending_at(now.display_ms(uplink.timer.ends_ms, lease.expires_ms)))
     }
 
-    /// Stores the lease that a server has granted or refused to the DHCP client on `interface`. `lease` is in monotonic
-    /// time.
+    /// Stores the `lease`, in monotonic time, that a server has granted or refused to the DHCP client on `interface`.
     pub(crate) fn set_client_lease(&mut self, interface: Giid, lease: &Lease, now: Now) {
         let uplink = self.durable.client_leases.entry(interface).or_default();
         *uplink = ClientLeaseRecord {

@@ -84,7 +84,7 @@ fn unchanged_mismatch_is_reported_as_different_after_three_samples() {
 }
 
 #[test]
-fn compare_classifies_sessions_as_older_newer_missing_or_unknown() {
+fn differing_sessions_are_classified_as_older_newer_missing_or_uncommitted() {
     let held =
         [(1, 1), (2, 1), (3, 2), (5, 1)].map(|(id, version)| (SessionId(id), (EPOCH_A, version)));
     let committed =
@@ -114,7 +114,7 @@ fn compare_classifies_sessions_as_older_newer_missing_or_unknown() {
 }
 
 #[test]
-fn suspects_are_rechecked_only_after_changes_in_flight_have_arrived() {
+fn differing_sessions_are_rechecked_only_after_changes_in_flight_have_arrived() {
     let second = Duration::from_secs(1);
     let settled = |now, oldest, precision| {
         is_ready_for_recheck(at_second(10), at_second(now), oldest, precision)

@@ -10,10 +10,9 @@ use crate::verdict::NodeFacts;
 
 /// The time to detect a link loss: the polling interval of the link flags, since netlink events may be late.
 pub(super) const LINK_DETECTION_TIME: Duration = Duration::from_millis(20);
-/// The time that both nodes need to switch a failed link's traffic to the fabric.
+/// The time that both nodes need to switch a failed link's traffic to the other node's link, over the HA links.
 pub(super) const FABRIC_SWITCH_TIME: Duration = Duration::from_millis(20);
 
-/// The node that would take over.
 pub(super) struct FailoverTarget {
     name: String,
     pub(super) can_forward: bool,
@@ -181,9 +180,8 @@ fn unreachable_networks(standby: &NodeFacts, active: Option<&NodeFacts>) -> Vec<
     let deaf = standby.missing_adverts_on.iter();
     let deaf = deaf.filter(|device| has_links && !standby.filtered_adverts_on.contains(device));
     let networks = deaf.map(|device| format!("the network on {device}"));
-    let vlans = standby
-        .isolation_faults()
-        .filter(|it| !standby.interfaces_down.contains(&it.link));
+    let vlans = standby.isolation_faults();
+    let vlans = vlans.filter(|it| !standby.interfaces_down.contains(&it.link));
     let vlans = vlans.map(|it| format!("the network of {}", it.description));
     neighbors.cloned().chain(networks).chain(vlans).collect()
 }

@@ -15,15 +15,13 @@ impl ExplainInputs<'_> {
             let is_stopped = |group: &Quorum| matches!(group, Quorum::Stopped { .. });
             is_stopped(&node.control) || is_stopped(&node.state)
         };
+        let is_recent = |ago| ago <= WITNESS_UNREACHABLE_AFTER;
         let effect = if let Some(node) = nodes.find(has_stopped) {
             &*format!(
                 "commits are blocked because a Raft group has stopped on node {}; forwarding continues",
                 node.name
             )
-        } else if witness
-            .last_seen_ago
-            .is_none_or(|ago| ago > WITNESS_UNREACHABLE_AFTER)
-        {
+        } else if !witness.last_seen_ago.is_some_and(is_recent) {
             "no change: it is already unreachable"
         } else if peer.is_some_and(|peer| peer.has_heartbeats) {
             "no immediate effect; a node failure would then lose the quorum"

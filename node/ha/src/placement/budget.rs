@@ -8,6 +8,7 @@ use types::Instant;
 /// keep getting the role.
 pub(super) const MAX_SWITCHOVERS: usize = 3;
 pub(super) const RATE_LIMIT_WINDOW: Duration = Duration::from_hours(1);
+
 /// A rate limiter for automatic switchovers. It holds the times of the most recent ones, oldest first.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct SwitchoverBudget([Option<Instant>; MAX_SWITCHOVERS]);
@@ -17,10 +18,8 @@ impl SwitchoverBudget {
     pub(super) fn try_spend(&mut self, now: Instant) -> Option<Duration> {
         let Self(moves) = self;
         let [oldest, ..] = *moves;
-        let held_until = oldest
-            .map(|at| at + RATE_LIMIT_WINDOW)
-            .filter(|until| *until > now);
-        if let Some(until) = held_until {
+        let held_until = oldest.map(|at| at + RATE_LIMIT_WINDOW);
+        if let Some(until) = held_until.filter(|until| *until > now) {
             return Some(until - now);
         }
         moves.rotate_left(1);

@@ -37,8 +37,7 @@ pub enum PlacementAction {
     OfferToSilentPeer,
     /// Switch over now, because the peer is active for the first redundancy group and the fabric is down.
     JoinFirstGroup,
-    /// This redundancy group should move to the node that is active for the first group, but that node does not take
-    /// it.
+    /// This redundancy group should move to the node that is active for the first group, but that node refuses it.
     CannotJoinFirstGroup,
     /// Return the role to the peer now, because it has the higher priority or a drill has ended.
     Revert,

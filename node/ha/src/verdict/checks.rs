@@ -48,12 +48,10 @@ pub(super) fn run_all_checks(facts: &PairFacts) -> Vec<CheckFailure> {
         )),
     }
     if facts.state_matches == Some(false) {
-        failed.push(CheckFailure::unprotected(
-            Check::Drift,
-            "the committed session tables of the nodes differ at the same log index",
-            "the node with the corrupt table restarts automatically, at most once a day, and resyncs from \
-             its peer; if this recurs, test the memory of both machines",
-        ));
+        let found = "the committed session tables of the nodes differ at the same log index";
+        let advice = "the node with the corrupt table restarts automatically, at most once a day, and resyncs from \
+             its peer; if this recurs, test the memory of both machines";
+        failed.push(CheckFailure::unprotected(Check::Drift, found, advice));
     }
     check_ha_links(facts, &mut failed);
     check_witness(facts, &mut failed);
@@ -120,11 +118,7 @@ fn check_quorum(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
         let next_step = if facts.witness.is_some() && facts.peer.is_none() {
             "check the witness with 'tandem show cluster': its vote is needed. If it is reachable, its log \
                      is ahead of this node's; 'tandem request cluster force-quorum' continues from the local data"
-        } else if facts
-            .witness
-            .as_ref()
-            .is_some_and(|witness| !witness.is_voter)
-        {
+        } else if facts.witness.as_ref().is_some_and(|it| !it.is_voter) {
             "find the unreachable member with 'tandem show cluster': until the witness is a voter, both nodes are needed"
         } else if facts.witness.is_some() {
             "find unreachable or non-voting members with 'tandem show cluster': two votes of three are needed"
@@ -140,19 +134,18 @@ fn check_quorum(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
 fn check_peer_reachable(peer: &PeerFacts, failed: &mut Vec<CheckFailure>) {
     let name = &peer.name;
     if !peer.has_heartbeats && peer.has_invalid_datagrams {
-        failed.push(CheckFailure::unprotected(
-            Check::Peer,
-            &format!("datagrams arrive from node {name}, but none is a valid heartbeat for this pair"),
-            "check that identity/heartbeat.key is identical on both nodes, then compare their versions. If \
-             the first redundancy-group has changed since a node started, restart that node",
-        ));
+        let found = format!(
+            "datagrams arrive from node {name}, but none is a valid heartbeat for this pair"
+        );
+        let advice = "check that identity/heartbeat.key is identical on both nodes, then compare their versions. If \
+             the first redundancy-group has changed since a node started, restart that node";
+        failed.push(CheckFailure::unprotected(Check::Peer, &found, advice));
     } else if !peer.has_heartbeats && peer.responds_to_raft {
-        failed.push(CheckFailure::unprotected(
-            Check::Peer,
-            &format!("node {name} is reachable in the cluster but is silent on every HA link"),
-            "run 'tandem show ha' on that node: it may be waiting for a network device or a lost store. \
-             Otherwise check the HA links and their addresses in each node.toml",
-        ));
+        let found =
+            format!("node {name} is reachable in the cluster but is silent on every HA link");
+        let advice = "run 'tandem show ha' on that node: it may be waiting for a network device or a lost store. \
+             Otherwise check the HA links and their addresses in each node.toml";
+        failed.push(CheckFailure::unprotected(Check::Peer, &found, advice));
     } else if !peer.has_heartbeats {
         failed.push(CheckFailure::unprotected(
             Check::Peer,
@@ -160,13 +153,11 @@ fn check_peer_reachable(peer: &PeerFacts, failed: &mut Vec<CheckFailure>) {
             &format!("check that node {name} is running, then the HA links and their addresses in each node.toml"),
         ));
     } else if peer.report.is_none() {
-        failed.push(CheckFailure::degraded(
-            Check::Peer,
-            &format!("node {name} sends heartbeats but no recent status report"),
-            "if it has just started, wait a few seconds. Otherwise the cluster connection is down: check for \
+        let found = format!("node {name} sends heartbeats but no recent status report");
+        let advice = "if it has just started, wait a few seconds. Otherwise the cluster connection is down: check for \
              a TCP filter on the addresses in node.toml and for an expired certificate ('tandem cluster \
-             status' and the logs of both nodes)",
-        ));
+             status' and the logs of both nodes)";
+        failed.push(CheckFailure::degraded(Check::Peer, &found, advice));
     }
 }
 
@@ -193,12 +184,10 @@ fn check_ha_links(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
         failed.extend(facts.groups.iter().filter_map(role::check_heartbeat_port));
     }
     if facts.is_fabric_down {
-        failed.push(CheckFailure::degraded(
-            Check::HaLinks,
-            "heartbeats pass but the fabric is down: redundancy-groups cannot be active on different nodes",
-            "allow UDP between the nodes on the HA link port plus one; if the groups have changed, restart \
-             both nodes, one at a time",
-        ));
+        let found = "heartbeats pass but the fabric is down: redundancy-groups cannot be active on different nodes";
+        let advice = "allow UDP between the nodes on the HA link port plus one; if the groups have changed, restart \
+             both nodes, one at a time";
+        failed.push(CheckFailure::degraded(Check::HaLinks, found, advice));
     }
     for link in &facts.links {
         let found = match (link.up, link.peer_receives) {
@@ -210,11 +199,8 @@ fn check_ha_links(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
             (false, _) => format!("no heartbeats arrive on HA link {}", link.name),
             (true, false) => format!("the peer receives no heartbeats on HA link {}", link.name),
         };
-        failed.push(CheckFailure::degraded(
-            Check::HaLinks,
-            &found,
-            "check 'tandem show ha links', then the cable, addresses and packet filters",
-        ));
+        let advice = "check 'tandem show ha links', then the cable, addresses and packet filters";
+        failed.push(CheckFailure::degraded(Check::HaLinks, &found, advice));
     }
 }
 

@@ -66,7 +66,7 @@ pub struct NodeFacts {
     pub pending: u64,
     /// The maximum number of pending session changes.
     pub capacity: u64,
-    /// The state group generation in which the node takes part.
+    /// The node's generation of the state Raft group, which changes whenever the group starts with an empty log.
     pub generation: u64,
     /// The number of session changes from an earlier state generation that the node has yet to republish.
     pub republish_backlog: u64,
@@ -78,8 +78,8 @@ pub struct NodeFacts {
     pub verified_ago: Option<Duration>,
     /// The state of the Raft store and its disk.
     pub storage: StorageFacts,
-    /// Whether configurations of a discarded cluster generation are waiting on the node because the candidate list is
-    /// full.
+    /// Whether configurations that were superseded after a partition are waiting on the node, because the list of those
+    /// saved for review is full.
     pub has_waiting_candidates: bool,
     /// The node's routing faults.
     pub routing: Vec<RoutingFault>,
@@ -120,8 +120,7 @@ pub struct TrafficFaults {
     pub virtual_mac_blocked: Option<String>,
     /// The services and routes without a live next hop.
     pub no_next_hop: Option<String>,
-    /// The IDs of dead gateways and of service paths that fail their probes. The standby copies them from the active
-    /// node.
+    /// The IDs of dead gateways and of service paths that fail their probes. The standby copies the active node's.
     pub failed_paths: Vec<u64>,
     /// The health of services and shared links; `None` from a release that does not measure it.
     pub measurements: Option<HealthMeasurements>,
@@ -205,12 +204,12 @@ pub enum Maintenance {
     },
 }
 
-/// A standby that has not been active within the drill interval.
+/// A standby that has not been active within the configured interval for drills (trial switchovers).
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct OverdueStandby {
     /// The standby node's name.
     pub name: String,
-    /// The days since the node last became active or, if `never`, since the oldest recorded role change.
+    /// The days since the node last became active or, if it never was, since the oldest recorded role change.
     pub days_inactive: u64,
     /// Whether the node has never been active in the recorded history.
     pub was_never_active: bool,
@@ -231,14 +230,13 @@ pub struct PairFacts {
     pub links: Vec<LinkFacts>,
     /// Whether both nodes' committed tables match at the same log index; `None` until they have been compared.
     pub state_matches: Option<bool>,
-    /// The names of saved candidates: configurations that were committed in a discarded cluster generation.
+    /// The names of configurations that were committed during a partition, then superseded and saved for review.
     pub candidates: Vec<Name>,
     /// The standby, if it has not been active within the drill interval.
     pub overdue_standby: Option<OverdueStandby>,
     /// The name of each node whose last drill failed, with the drill's finding.
     pub failed_drills: Vec<(String, String)>,
-    /// The redundancy groups, if there are several. In the other fields, a node then counts as active if it is active
-    /// for any group.
+    /// The redundancy groups, if there are several. In the other fields, active then means active for any group.
     pub groups: Vec<GroupFacts>,
     /// Whether the fabric is down. It carries traffic between redundancy groups that are active on different nodes.
     pub is_fabric_down: bool,

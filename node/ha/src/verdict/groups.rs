@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn fabric_down_degrades_the_verdict() {
+    fn failed_forwarding_over_the_ha_links_degrades_the_verdict() {
         let mut facts = split_groups();
         facts.is_fabric_down = true;
         let (verdict, check, _) = worst_failure(&facts);

@@ -219,7 +219,7 @@ fn severe_faults_give_unprotected_no_quorum_or_split_brain() {
     );
 }
 
-fn any_finding() -> Vec<String> {
+fn sample_findings() -> Vec<String> {
     vec!["any".to_owned()]
 }
 
@@ -228,7 +228,7 @@ fn each_minor_fault_fails_its_check_and_gives_degraded() {
     type FactsEdit = fn(&mut PairFacts);
     let table: [(FactsEdit, Check); 13] = [
         (
-            |facts| facts.local.address_conflicts = any_finding(),
+            |facts| facts.local.address_conflicts = sample_findings(),
             Check::Addresses,
         ),
         (

@@ -31,7 +31,7 @@ fn install_all(table: &mut SessionTable, changes: &[SessionChange]) {
 }
 
 #[test]
-fn group_takeover_restarts_idle_timers_of_that_group_only() {
+fn redundancy_group_takeover_restarts_idle_timers_of_that_group_only() {
     let (mut a, mut b) = two_active_tables();
     let own = a.open(new_udp_session(1), at_second(0)).unwrap();
     let timeout = a.get(own).unwrap().idle_timeout();
@@ -56,7 +56,7 @@ fn group_takeover_restarts_idle_timers_of_that_group_only() {
 /// Checks the key conflict that arises when both endpoints initiate at once, each through the node that owns its egress
 /// interface.
 #[test]
-fn first_group_wins_a_flow_key_conflict_on_both_nodes() {
+fn first_redundancy_group_wins_a_flow_key_conflict_on_both_nodes() {
     let (mut a, mut b) = two_active_tables();
     a.open(new_udp_session(1), at_second(0)).unwrap();
     b.open(with_node_b_id(new_udp_session(1)), at_second(0))

@@ -198,7 +198,7 @@ fn higher_epoch_wins_a_flow_key_conflict() {
 }
 
 #[test]
-fn install_into_a_full_table_returns_full() {
+fn replicated_session_is_refused_by_a_full_table() {
     let mut table = SessionTable::new(1, seeded_hasher());
     let mut gone = Vec::new();
     table.install(&put_change(1, STAMP_A, 1), at_second(0), &mut gone);

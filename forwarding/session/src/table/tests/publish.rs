@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn changes_are_merged_by_session_and_stamped_in_order() {
+fn published_changes_are_merged_by_session_and_get_ascending_versions() {
     let mut table = active_table();
     let slot = table.open(new_tcp_session(1, Syn), at_second(0)).unwrap();
     let reverse = session_match(slot, Direction::Reverse);

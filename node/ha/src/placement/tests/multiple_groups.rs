@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn group_split_from_the_first_group_tries_to_join_it_every_ten_seconds() {
+fn group_cut_off_from_the_first_group_tries_to_move_to_its_node_every_ten_seconds() {
     let stray = PlacementFacts {
         affinity: GroupAffinity::Split,
         peer: None,

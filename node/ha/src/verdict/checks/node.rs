@@ -14,71 +14,58 @@ const MAX_CLOCK_OFFSET: Duration = Duration::from_secs(5);
 /// Reports the faults that currently make `node` drop traffic.
 pub(super) fn check_traffic(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     if let Some(names) = &node.traffic.no_next_hop {
-        failed.push(node.degraded_failure(
-            Check::NextHop,
-            &format!("no live next hop for {names}"),
-            "check the uplink and its gateway with 'tandem show interfaces' and 'tandem show redundancy-groups'",
-        ));
+        let found = format!("no live next hop for {names}");
+        let advice = "check the uplink and its gateway with 'tandem show interfaces' and 'tandem show redundancy-groups'";
+        failed.push(node.degraded(Check::NextHop, &found, advice));
     }
     if node.traffic.nat_exhausted {
-        failed.push(node.degraded_failure(
-            Check::NatPorts,
-            "new sessions are refused because the source NAT ports for their destination are exhausted",
-            "find the source with 'tandem show sessions'; set max-sessions-per-host or a shorter timeout",
-        ));
+        let found = "new sessions are refused because the source NAT ports for their destination are exhausted";
+        let advice = "find the source with 'tandem show sessions'; set max-sessions-per-host or a shorter timeout";
+        failed.push(node.degraded(Check::NatPorts, found, advice));
     }
     if let Some(devices) = &node.traffic.virtual_mac_blocked {
-        failed.push(node.degraded_failure(Check::VirtualMac, &format!("frames to the virtual MAC address on {devices} do not reach the active node"),
-"allow that address on the active node's switch port (VMware: forged transmits, and MAC learning or \
-             promiscuous mode), or set 'vrrp use-physical-address true'"));
+        let found =
+            format!("frames to the virtual MAC address on {devices} do not reach the active node");
+        let advice = "allow that address on the active node's switch port (VMware: forged transmits, and MAC learning or \
+             promiscuous mode), or set 'vrrp use-physical-address true'";
+        failed.push(node.degraded(Check::VirtualMac, &found, advice));
     }
     if node.traffic.table_full {
-        failed.push(node.degraded_failure(
-            Check::SessionTable,
-            "new sessions are refused because the session table is full",
-            "find the source with 'tandem show sessions'; raise max-sessions or set max-sessions-per-host",
-        ));
+        let found = "new sessions are refused because the session table is full";
+        let advice = "find the source with 'tandem show sessions'; raise max-sessions or set max-sessions-per-host";
+        failed.push(node.degraded(Check::SessionTable, found, advice));
     }
 }
 
 pub(super) fn check_node(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     let down = node.interfaces_down.iter();
     for interface in down.filter(|it| !node.is_isolated_on(it)) {
-        failed.push(node.degraded_failure(
-            Check::Interfaces,
-            &format!("interface {interface} is down"),
-            "check 'tandem show interfaces' on that node, then the cable and the switch",
-        ));
+        let found = format!("interface {interface} is down");
+        let advice = "check 'tandem show interfaces' on that node, then the cable and the switch";
+        failed.push(node.degraded(Check::Interfaces, &found, advice));
     }
     for neighbor in &node.neighbors_lost {
-        failed.push(node.degraded_failure(
-            Check::Neighbors,
-            &format!("tracked neighbour {neighbor} does not answer, has only just recovered, or has BFD down"),
-            "check the neighbour, the switches on the path to it, and 'tandem show redundancy-groups' on both nodes",
-        ));
+        let found = format!(
+            "tracked neighbour {neighbor} does not answer, has only just recovered, or has BFD down"
+        );
+        let advice = "check the neighbour, the switches on the path to it, and 'tandem show redundancy-groups' on both nodes";
+        failed.push(node.degraded(Check::Neighbors, &found, advice));
     }
     for condition in &node.conditions_failed {
-        failed.push(node.degraded_failure(
-            Check::Conditions,
-            &format!("tracked {condition} is down or has only just recovered"),
-            "see 'tandem show redundancy-groups' on that node for the priority penalty",
-        ));
+        let found = format!("tracked {condition} is down or has only just recovered");
+        let advice = "see 'tandem show redundancy-groups' on that node for the priority penalty";
+        failed.push(node.degraded(Check::Conditions, &found, advice));
     }
     for found in &node.address_conflicts {
-        failed.push(node.degraded_failure(
-            Check::Addresses,
-            found,
-            "find that MAC address in the switches' tables and readdress the host. If it is the gateway's \
-             own MAC address, look for a second active router or a switching loop",
-        ));
+        let advice = "find that MAC address in the switches' tables and readdress the host. If it is the gateway's \
+             own MAC address, look for a second active router or a switching loop";
+        failed.push(node.degraded(Check::Addresses, found, advice));
     }
     if node.has_waiting_candidates {
-        failed.push(node.degraded_failure(
-            Check::Candidates,
-            "configurations committed during a partition are waiting because the candidate list is full",
-            "review the existing candidates and delete them with 'tandem request cluster drop-candidate NAME \
-             …'; the waiting ones are then added automatically",
-        ));
+        let found = "configurations committed during a partition are waiting because the candidate list is full";
+        let advice = "review the existing candidates and delete them with 'tandem request cluster drop-candidate NAME \
+             …'; the waiting ones are then added automatically";
+        failed.push(node.degraded(Check::Candidates, found, advice));
     }
     check_configuration(node, failed);
     check_routing(node, failed);
@@ -87,36 +74,29 @@ pub(super) fn check_node(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     check_storage(node, failed);
 }
 
-/// Reports routing faults. A broken stack or a missing neighbour does not block a switchover, because waiting would not
-/// fix it.
+/// Reports routing faults. A broken stack or a missing neighbour allows a switchover, as waiting would not fix it.
 fn check_routing(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     let is_broken = node.routing.iter().any(RoutingFault::is_stack_failure);
     for fault in &node.routing {
         let (found, next_step) = (fault.to_string(), fault.next_step());
         failed.push(if is_broken || matches!(fault, RoutingFault::Neighbor(_)) {
-            node.degraded_allowing_switchover(Check::Routing, &found, next_step)
+            node.degraded_here(Check::Routing, &found, next_step)
         } else {
-            node.degraded_failure(Check::Routing, &found, next_step)
+            node.degraded(Check::Routing, &found, next_step)
         });
     }
 }
 
-/// Reports where `node` does not match its configuration: kernel addresses, unusable devices, a pending restart or an
-/// old revision.
+/// Reports where `node` differs from its configuration: kernel addresses, devices, a pending restart or the revision.
 fn check_configuration(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     for found in &node.kernel_addresses {
-        failed.push(node.degraded_failure(
-            Check::Addresses,
-            found,
-            "the kernel would also answer on that address and reset forwarded sessions: remove it with 'ip address delete' on that machine",
-        ));
+        let advice = "the kernel would also answer on that address and reset forwarded sessions: remove it with 'ip address delete' on that machine";
+        failed.push(node.degraded(Check::Addresses, found, advice));
     }
     for found in &node.out_of_service {
-        failed.push(node.degraded_allowing_switchover(
-            Check::Devices,
-            &format!("interface {found}"),
-            "fix the device; the interface then enters service automatically",
-        ));
+        let found = format!("interface {found}");
+        let advice = "fix the device; the interface then enters service automatically";
+        failed.push(node.degraded_here(Check::Devices, &found, advice));
     }
     if let Some(outdated) = node.needs_restart {
         let (found, next_step) = match outdated {
@@ -133,7 +113,7 @@ fn check_configuration(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
                 "restart that node, the standby first",
             ),
         };
-        let lacks = node.degraded_allowing_switchover(Check::Configuration, found, next_step);
+        let lacks = node.degraded_here(Check::Configuration, found, next_step);
         failed.push(CheckFailure {
             allows_switchover: match outdated {
                 RestartReason::Settings => true,
@@ -145,16 +125,13 @@ fn check_configuration(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     }
     if node.revision != node.running {
         let (committed, running) = (node.revision, node.running);
-        failed.push(node.degraded_allowing_switchover(
-            Check::Configuration,
-            &format!("configuration {committed} is committed, {running} is running"),
-            "check that node's log for why the data plane rejected it, and commit a corrected configuration",
-        ));
+        let found = format!("configuration {committed} is committed, {running} is running");
+        let advice = "check that node's log for why the data plane rejected it, and commit a corrected configuration";
+        failed.push(node.degraded_here(Check::Configuration, &found, advice));
     }
 }
 
-/// Reports Raft groups that have stopped on one of `nodes`. The verdict is milder while the other node still has a
-/// quorum.
+/// Reports Raft groups that have stopped on one of `nodes`. The verdict is milder while the other has a quorum.
 pub(super) fn check_stopped_groups(nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure>) {
     let control = nodes.iter().map(|node| &node.control);
     let state = nodes.iter().map(|node| &node.state);
@@ -168,7 +145,7 @@ pub(super) fn check_stopped_groups(nodes: &[&NodeFacts], failed: &mut Vec<CheckF
             if let Quorum::Stopped { why } = quorum {
                 failed.push(CheckFailure {
                     verdict: if is_up { without } else { Verdict::NoQuorum },
-                    ..node.degraded_failure(
+                    ..node.degraded(
                         Check::Groups,
                         &format!("the {group} group has stopped there: {why}"),
                         "fix the cause and restart the node; forwarding continues meanwhile",
@@ -179,8 +156,7 @@ pub(super) fn check_stopped_groups(nodes: &[&NodeFacts], failed: &mut Vec<CheckF
     }
 }
 
-/// Reports links that the active node uses through its peer while the peer has other links down, so that both nodes are
-/// needed.
+/// Reports links that the active node uses through its peer while that has other links down, so that both are needed.
 pub(super) fn check_links_via_peer(
     [active, other]: [&NodeFacts; 2],
     failed: &mut Vec<CheckFailure>,
@@ -203,20 +179,16 @@ pub(super) fn check_links_via_peer(
 
 /// Reports an offset between the nodes' wall clocks, on which certificates, tokens and histories depend.
 pub(super) fn check_clocks(here: &NodeFacts, peer: &PeerFacts) -> Option<CheckFailure> {
-    (peer.clock_offset >= MAX_CLOCK_OFFSET).then(|| CheckFailure {
+    if peer.clock_offset < MAX_CLOCK_OFFSET {
+        return None;
+    }
+    let (local, remote) = (&here.name, &peer.name);
+    let offset = format_duration(peer.clock_offset);
+    let found = format!("the clocks of node {local} and node {remote} are {offset} apart");
+    let advice = "correct the wrong clock (check 'timedatectl' on both nodes) and synchronize both with a time server";
+    Some(CheckFailure {
         allows_switchover: true,
-        alarm: None,
-        check: Check::Clocks,
-        verdict: Verdict::Degraded,
-        found: format!(
-            "the clocks of node {} and node {} are {} apart",
-            here.name,
-            peer.name,
-            format_duration(peer.clock_offset)
-        ),
-        next_step:
-            "correct the wrong clock (check 'timedatectl' on both nodes) and synchronize both with a time server"
-                .to_owned(),
+        ..CheckFailure::degraded(Check::Clocks, &found, advice)
     })
 }
 
@@ -242,8 +214,7 @@ pub(super) fn check_advertisements(node: &NodeFacts, failed: &mut Vec<CheckFailu
                 ),
             )
         };
-        // One of the nodes is isolated. If it is the active one and the standby reaches hosts there, the role moves
-        // automatically.
+        // One of the nodes is isolated. If it is the active one and the standby reaches hosts there, the role moves.
         let found = format!(
             "node {name}: the active node's advertisements do not arrive on {interface}, {detail}"
         );
@@ -264,100 +235,76 @@ fn check_storage(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
                 "its store was damaged {count} times and restored from the cluster: {newest} was the last"
             ),
         };
-        failed.push(node.degraded_failure(
-            Check::Storage,
-            &found,
-            "check the disk (SMART values, kernel log), then delete the damaged copy next to the store to \
-             clear this check",
-        ));
+        let advice = "check the disk (SMART values, kernel log), then delete the damaged copy next to the store to \
+             clear this check";
+        failed.push(node.degraded(Check::Storage, &found, advice));
     }
     if let Some(why) = &node.storage.write_error {
-        failed.push(node.degraded_failure(
-            Check::Storage,
-            why,
-            "check that the data directory's disk is writable and has free space; the node resumes automatically \
-             and forwarding continues meanwhile",
-        ));
+        let advice = "check that the data directory's disk is writable and has free space; the node resumes automatically \
+             and forwarding continues meanwhile";
+        failed.push(node.degraded(Check::Storage, why, advice));
     } else if let Some(free) = node.storage.free_percent
         && free < DISK_LOW_PERCENT
     {
-        failed.push(node.degraded_failure(
-            Check::Storage,
-            &format!("{free} % of the data directory's disk is free"),
-            "free disk space before the control group stalls",
-        ));
+        let found = format!("{free} % of the data directory's disk is free");
+        let advice = "free disk space before the control group stalls";
+        failed.push(node.degraded(Check::Storage, &found, advice));
     }
 }
 
 fn check_replication(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     if node.lag > MAX_LAG {
-        failed.push(node.degraded_failure(
-            Check::Replication,
-            &format!("session replication is {} ms behind", node.lag.as_millis()),
-            "replication needs a quorum; if there is one, find the direction with 'tandem show ha drift', then check the load and the HA links",
-        ));
+        let found = format!("session replication is {} ms behind", node.lag.as_millis());
+        let advice = "replication needs a quorum; if there is one, find the direction with 'tandem show ha drift', then check the load and the HA links";
+        failed.push(node.degraded(Check::Replication, &found, advice));
     }
     if node.capacity > 0 && node.pending.saturating_mul(2) > node.capacity {
         let (pending, capacity) = (node.pending, node.capacity);
-        failed.push(node.degraded_failure(
-            Check::Replication,
-            &format!("{pending} session changes are queued (limit {capacity})"),
-            "forwarding continues, but new sessions may not be replicated: check the load and 'tandem show cluster'",
-        ));
+        let found = format!("{pending} session changes are queued (limit {capacity})");
+        let advice = "forwarding continues, but new sessions may not be replicated: check the load and 'tandem show cluster'";
+        failed.push(node.degraded(Check::Replication, &found, advice));
     }
     if node.republish_backlog > 0 {
         let backlog = node.republish_backlog;
-        failed.push(node.degraded_failure(
-            Check::Replication,
-            &format!(
-                "{backlog} session changes remain to be republished: the state group was recreated"
-            ),
-            "no action needed: this takes seconds unless the node or the HA links are overloaded",
-        ));
+        let found = format!(
+            "{backlog} session changes remain to be republished: the state group was recreated"
+        );
+        let advice =
+            "no action needed: this takes seconds unless the node or the HA links are overloaded";
+        failed.push(node.degraded(Check::Replication, &found, advice));
     }
     if node.recently_refused > 0 {
         let refused = node.recently_refused;
-        failed.push(node.degraded_failure(
-            Check::Refusals,
-            &format!("{refused} session changes were dropped in the last minute"),
-            "no action needed: they are republished when the queue has room; see 'tandem show ha drift'",
-        ));
+        let found = format!("{refused} session changes were dropped in the last minute");
+        let advice = "no action needed: they are republished when the queue has room; see 'tandem show ha drift'";
+        failed.push(node.degraded(Check::Refusals, &found, advice));
     }
 }
 
 fn check_drift(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     if node.shards_different > 0 {
         let shards = node.shards_different;
-        failed.push(node.degraded_failure(
-            Check::Drift,
-            &format!("{shards} shards differ from the committed session table"),
-            "no action needed while there is a quorum: they are repaired within seconds; see 'tandem show ha drift'",
-        ));
+        let found = format!("{shards} shards differ from the committed session table");
+        let advice = "no action needed while there is a quorum: they are repaired within seconds; see 'tandem show ha drift'";
+        failed.push(node.degraded(Check::Drift, &found, advice));
     } else if node.verified_ago > Some(MAX_VERIFICATION_AGE) {
-        failed.push(node.degraded_failure(
-            Check::Drift,
-            "the session tables have not been verified for minutes",
-            "check 'tandem show ha drift' and the load of the session processors",
-        ));
+        let found = "the session tables have not been verified for minutes";
+        let advice = "check 'tandem show ha drift' and the load of the session processors";
+        failed.push(node.degraded(Check::Drift, found, advice));
     }
 }
 
 impl NodeFacts {
-    fn degraded_failure(&self, check: Check, found: &str, next_step: &str) -> CheckFailure {
+    fn degraded(&self, check: Check, found: &str, next_step: &str) -> CheckFailure {
         CheckFailure::degraded(check, &format!("node {}: {found}", self.name), next_step)
     }
 
     /// Builds a `Degraded` check failure of this node. It allows a switchover if this node is active, because its peer
     /// may not have the fault.
-    fn degraded_allowing_switchover(
-        &self,
-        check: Check,
-        found: &str,
-        next_step: &str,
-    ) -> CheckFailure {
+    fn degraded_here(&self, check: Check, found: &str, next_step: &str) -> CheckFailure {
         CheckFailure {
             allows_switchover: self.active.is_some(),
-            ..self.degraded_failure(check, found, next_step)
+            ..self.degraded(check, found, next_step)
         }
     }
 }

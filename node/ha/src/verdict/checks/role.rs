@@ -72,7 +72,6 @@ pub(super) fn check_standby(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     failed.push(failure);
 }
 
-/// Reports links that either node uses through its peer.
 pub(super) fn check_links_via_peer(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     if let Some(there) = facts.peer.as_ref().and_then(|peer| peer.report.as_ref()) {
         node::check_links_via_peer([&facts.local, there], failed);

@@ -5,11 +5,11 @@ use super::*;
 #[test]
 fn kernel_address_unusable_device_or_pending_restart_degrades_the_verdict() {
     assert_eq!(
-        verdict_after(|facts| peer_report_mut(facts).kernel_addresses = any_finding()),
+        verdict_after(|facts| peer_report_mut(facts).kernel_addresses = sample_findings()),
         (Verdict::Degraded, vec![Check::Addresses])
     );
     assert_eq!(
-        verdict_after(|facts| peer_report_mut(facts).out_of_service = any_finding()),
+        verdict_after(|facts| peer_report_mut(facts).out_of_service = sample_findings()),
         (Verdict::Degraded, vec![Check::Devices])
     );
     assert_eq!(
@@ -49,9 +49,9 @@ fn configuration_faults_of_the_active_node_do_not_block_a_switchover() {
             |facts| peer_report_mut(facts).needs_restart = Some(RestartReason::Settings),
             true,
         ),
-        (|facts| facts.local.out_of_service = any_finding(), true),
+        (|facts| facts.local.out_of_service = sample_findings(), true),
         (
-            |facts| peer_report_mut(facts).out_of_service = any_finding(),
+            |facts| peer_report_mut(facts).out_of_service = sample_findings(),
             false,
         ),
         (|facts| facts.local.running = Revision(2), true),
