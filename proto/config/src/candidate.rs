@@ -138,6 +138,7 @@ impl LeafValues {
     }
 }
 
+/// The result of adding a value to a leaf of the configuration tree.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum PutOutcome {
     /// The value was added to the leaf, or was already present.
@@ -245,25 +246,23 @@ impl Block {
         self.entries.retain(|of| of.iter().next().is_some());
     }
 
-    /// Moves the entry with `keys` within its list. `place` receives the index of the entry with the keys `beside`, and
-    /// returns the new index.
+    /// Moves the entry with `keys` within its list. `new_index` receives the index of the entry with the keys `beside`,
+    /// and returns the new index.
     pub(crate) fn move_entry(
         &mut self,
         branch: &'static Branch,
         [keys, beside]: [&[LocatedText]; 2],
-        place: impl FnOnce(Option<usize>) -> usize,
+        new_index: impl FnOnce(Option<usize>) -> usize,
     ) {
         if let Some(entries) = self.entries.iter_mut().find(|of| of.has_branch(branch)) {
-            entries.move_entry(keys, beside, place);
+            entries.move_entry(keys, beside, new_index);
         }
     }
 
     /// The child block of `branch` with these keys, if it exists.
     pub(crate) fn entry(&self, branch: &'static Branch, keys: &[LocatedText]) -> Option<&Self> {
-        self.entries
-            .iter()
-            .find(|of| of.has_branch(branch))?
-            .get(keys)
+        let entries = self.entries.iter().find(|of| of.has_branch(branch))?;
+        entries.get(keys)
     }
 
     /// The index of the item `name` in the schema of this block's branch.
@@ -296,17 +295,24 @@ impl Block {
         of_branch.into_iter().flat_map(Entries::iter_mut)
     }
 
+    /// The first explicitly set value of `leaf`.
+    pub(crate) fn first_value(&self, leaf: &'static Leaf) -> Option<&LocatedText> {
+        self.leaf_values(leaf).next()
+    }
+
+    /// The text of each explicitly set value of `leaf`.
+    pub(crate) fn texts(&self, leaf: &'static Leaf) -> impl Iterator<Item = &str> {
+        self.leaf_values(leaf).map(|word| word.text.as_str())
+    }
+
     /// Whether `leaf` is set explicitly.
     pub(crate) fn has(&self, leaf: &'static Leaf) -> bool {
-        self.leaf_values(leaf).next().is_some()
+        self.first_value(leaf).is_some()
     }
 
     /// The text ` (line N)` for a message that refers to `leaf` of this block; empty if the line is unknown.
     pub(crate) fn line_suffix(&self, leaf: &'static Leaf) -> String {
-        let at = self
-            .leaf_values(leaf)
-            .next()
-            .map_or(self.at, |word| word.at);
+        let at = self.first_value(leaf).map_or(self.at, |word| word.at);
         at.map_or_else(String::new, |at| format!(" (line {})", at.line))
     }
 

@@ -3,7 +3,6 @@
 use types::ClusterVersion;
 
 use crate::candidate::{Block, Candidate};
-use crate::schema::Item;
 
 impl Candidate {
     /// The path of the first setting that is newer than `version`, and the version that it needs.
@@ -37,23 +36,18 @@ fn find_newer_setting(block: &Block, version: ClusterVersion) -> Option<(String,
     if block.branch.since > version {
         return Some((block.path.clone(), block.branch.since));
     }
-    let leaf = block.branch.items.iter().find_map(|item| match item {
-        Item::Leaf(leaf) if leaf.since > version && block.leaf_values(leaf).next().is_some() => {
-            Some((format!("{} {}", block.path, leaf.name), leaf.since))
-        }
-        Item::Leaf(_) | Item::Branch(_) => None,
-    });
-    leaf.or_else(|| {
-        block
-            .children()
-            .find_map(|inner| find_newer_setting(inner, version))
-    })
+    let mut leaves = block.branch.leaves();
+    if let Some(leaf) = leaves.find(|leaf| leaf.since > version && block.has(leaf)) {
+        return Some((format!("{} {}", block.path, leaf.name), leaf.since));
+    }
+    let mut children = block.children();
+    children.find_map(|inner| find_newer_setting(inner, version))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::schema::{self, Branch, Leaf};
+    use crate::schema::{self, Branch, Item, Leaf};
 
     static V15_LEAF: Leaf = Leaf {
         name: "knob",

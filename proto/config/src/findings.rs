@@ -51,19 +51,14 @@ struct DuplicateFilter {
 impl DuplicateFilter {
     fn is_duplicate(&mut self, problem: &Problem) -> bool {
         let path = &problem.path;
-        let mut ends = path
-            .match_indices(' ')
-            .map(|(end, _)| end)
-            .chain([path.len()]);
+        let spaces = path.match_indices(' ').map(|(end, _)| end);
+        let mut ends = spaces.chain([path.len()]);
         let original = ends.find_map(|end| {
             let (copy, rest) = path.split_at(end);
             Some(format!("{}{rest}", self.originals.get(copy)?))
         });
-        let key = (
-            original.unwrap_or_else(|| path.clone()),
-            problem.value.clone(),
-            problem.is_error(),
-        );
+        let original = original.unwrap_or_else(|| path.clone());
+        let key = (original, problem.value.clone(), problem.is_error());
         self.reported.entry(key).or_insert_with(|| path.clone()) != path
     }
 }
@@ -83,11 +78,8 @@ impl Findings {
         block: &Block,
         feature: &str,
     ) {
-        if self
-            .required_version
-            .as_ref()
-            .is_none_or(|(_, known)| *known < version)
-        {
+        let known = self.required_version.as_ref();
+        if known.is_none_or(|(_, known)| *known < version) {
             self.required_version = Some((format!("{} ({feature})", block.path), version));
         }
     }

@@ -41,20 +41,14 @@ pub fn read(tree: &Value) -> Result<String, JsonShapeError> {
 /// constraints between values.
 pub fn schema() -> Value {
     let mut schema = branch_schema(&CONFIG);
-    set_property(
-        &mut schema,
-        "$schema",
-        json!("https://json-schema.org/draft/2020-12/schema"),
-    );
+    let draft = "https://json-schema.org/draft/2020-12/schema";
+    set_property(&mut schema, "$schema", json!(draft));
     schema
 }
 
 fn keys_and_items(branch: &'static Branch) -> impl Iterator<Item = Item> {
-    branch
-        .keys
-        .iter()
-        .map(|key| Item::Leaf(key))
-        .chain(branch.items.iter().copied())
+    let keys = branch.keys.iter().map(|key| Item::Leaf(key));
+    keys.chain(branch.items.iter().copied())
 }
 
 const fn is_array(item: Item) -> bool {
@@ -67,10 +61,7 @@ const fn is_array(item: Item) -> bool {
 fn block_to_json(block: &Block) -> Value {
     let member = |item: Item| {
         let mut all: Vec<_> = match item {
-            Item::Leaf(leaf) => block
-                .leaf_values(leaf)
-                .map(|word| leaf_to_json(leaf, &word.text))
-                .collect(),
+            Item::Leaf(leaf) => block.texts(leaf).map(|it| leaf_to_json(leaf, it)).collect(),
             Item::Branch(branch) => block.blocks(branch).map(block_to_json).collect(),
         };
         let value = if is_array(item) && !all.is_empty() {
@@ -87,10 +78,8 @@ fn leaf_to_json(leaf: &Leaf, text: &str) -> Value {
     let typed = if let Kind::Number { .. } | Kind::NumberOr { .. } = leaf.kind {
         text.parse::<u64>().ok().map(Value::from)
     } else {
-        text.parse::<bool>()
-            .ok()
-            .filter(|_| matches!(leaf.kind, Kind::Flag))
-            .map(Value::from)
+        let is_flag = matches!(leaf.kind, Kind::Flag);
+        text.parse().ok().filter(|_| is_flag).map(Value::Bool)
     };
     typed.unwrap_or_else(|| text.into())
 }
@@ -116,25 +105,19 @@ fn write_lines(
         .ok_or_else(|| wrong(&path, "it is not an object".to_owned()))?;
     for key in branch.keys {
         let value = object.get(key.name).and_then(word);
-        path = format!(
-            "{path} {}",
-            value.ok_or_else(|| wrong(&path, format!("an entry lacks its {}", key.name)))?
-        );
+        let value =
+            value.ok_or_else(|| wrong(&path, format!("an entry lacks its {}", key.name)))?;
+        path = format!("{path} {value}");
     }
-    if let Some(unknown) = object
-        .keys()
-        .find(|name| !branch.keywords().any(|word| word == *name))
-    {
+    let is_unknown = |name: &&String| !branch.keywords().any(|word| word == *name);
+    if let Some(unknown) = object.keys().find(is_unknown) {
         return Err(wrong(&path, format!("there is no {} here", quote(unknown))));
     }
     if !above.is_empty() {
         text.extend([&path, "\n"]);
     }
-    for (item, value) in branch
-        .items
-        .iter()
-        .filter_map(|item| Some((*item, object.get(item.name())?)))
-    {
+    let items = branch.items.iter();
+    for (item, value) in items.filter_map(|item| Some((*item, object.get(item.name())?))) {
         let all = if is_array(item) {
             value.as_array().map(Vec::as_slice)
         } else {
@@ -160,14 +143,12 @@ fn branch_schema(branch: &'static Branch) -> Value {
             Item::Leaf(leaf) => leaf_schema(leaf),
             Item::Branch(inner) => branch_schema(inner),
         };
-        (
-            item.name().to_owned(),
-            if is_array(item) {
-                json!({ "type": "array", "items": one })
-            } else {
-                one
-            },
-        )
+        let schema = if is_array(item) {
+            json!({ "type": "array", "items": one })
+        } else {
+            one
+        };
+        (item.name().to_owned(), schema)
     };
     let is_required = |item: &&Item| matches!(item, Item::Leaf(it) if matches!(it.presence, Presence::Required | Presence::AtLeastOne));
     let keys = branch.keys.iter().map(|key| key.name);

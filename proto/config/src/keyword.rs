@@ -24,23 +24,23 @@ pub(crate) fn parse_keyword<K: Keyword>(text: &str) -> Option<K> {
 }
 
 impl Keyword for types::alarm::Severity {
-    const WORDS: &'static [(&'static str, Self)] = Self::KEYWORDS;
+    const WORDS: &[(&str, Self)] = Self::KEYWORDS;
 }
 
 impl Keyword for types::alarm::Category {
-    const WORDS: &'static [(&'static str, Self)] = Self::KEYWORDS;
+    const WORDS: &[(&str, Self)] = Self::KEYWORDS;
 }
 
 impl Keyword for types::retention::Tier {
-    const WORDS: &'static [(&'static str, Self)] = Self::WORDS;
+    const WORDS: &[(&str, Self)] = Self::WORDS;
 }
 
 impl Keyword for types::access::Capability {
-    const WORDS: &'static [(&'static str, Self)] = Self::KEYWORDS;
+    const WORDS: &[(&str, Self)] = Self::KEYWORDS;
 }
 
 impl Keyword for crate::valid::MatchType {
-    const WORDS: &'static [(&'static str, Self)] = &[("all", Self::All), ("any", Self::Any)];
+    const WORDS: &[(&str, Self)] = &[("all", Self::All), ("any", Self::Any)];
 }
 
 /// How the number of session processors of a node is chosen.
@@ -84,12 +84,11 @@ pub(crate) enum Topology {
 }
 
 impl Keyword for HmacMode {
-    const WORDS: &'static [(&'static str, Self)] =
-        &[("regular", Self::Regular), ("time-based", Self::TimeBased)];
+    const WORDS: &[(&str, Self)] = &[("regular", Self::Regular), ("time-based", Self::TimeBased)];
 }
 
 impl Keyword for RecoveryMode {
-    const WORDS: &'static [(&'static str, Self)] = &[
+    const WORDS: &[(&str, Self)] = &[
         ("packet-based", Self::PacketBased),
         ("inactivity-based", Self::InactivityBased),
         ("disabled", Self::Disabled),
@@ -97,7 +96,7 @@ impl Keyword for RecoveryMode {
 }
 
 impl Keyword for Topology {
-    const WORDS: &'static [(&'static str, Self)] = &[
+    const WORDS: &[(&str, Self)] = &[
         ("mesh", Self::Mesh),
         ("hub", Self::Hub),
         ("spoke", Self::Spoke),
@@ -105,7 +104,7 @@ impl Keyword for Topology {
 }
 
 impl Keyword for Resiliency {
-    const WORDS: &'static [(&'static str, Self)] = &[
+    const WORDS: &[(&str, Self)] = &[
         ("none", Self::None),
         ("failover", Self::Failover),
         ("revertible-failover", Self::RevertibleFailover),
@@ -114,23 +113,22 @@ impl Keyword for Resiliency {
 }
 
 impl Keyword for Scope {
-    const WORDS: &'static [(&'static str, Self)] =
-        &[("private", Self::Private), ("public", Self::Public)];
+    const WORDS: &[(&str, Self)] = &[("private", Self::Private), ("public", Self::Public)];
 }
 
 impl Keyword for Permission {
-    const WORDS: &'static [(&'static str, Self)] = &[("allow", Self::Allow), ("deny", Self::Deny)];
+    const WORDS: &[(&str, Self)] = &[("allow", Self::Allow), ("deny", Self::Deny)];
 }
 
 impl Keyword for SourceNat {
-    const WORDS: &'static [(&'static str, Self)] = &[
+    const WORDS: &[(&str, Self)] = &[
         ("network-interface", Self::NetworkInterface),
         ("disabled", Self::Disabled),
     ];
 }
 
 impl Keyword for TransportStateEnforcement {
-    const WORDS: &'static [(&'static str, Self)] = &[
+    const WORDS: &[(&str, Self)] = &[
         ("reset", Self::Reset),
         ("block", Self::Block),
         ("allow", Self::Allow),
@@ -138,17 +136,15 @@ impl Keyword for TransportStateEnforcement {
 }
 
 impl Keyword for TransportProtocol {
-    const WORDS: &'static [(&'static str, Self)] =
-        &[("tcp", Self::Tcp), ("udp", Self::Udp), ("icmp", Self::Icmp)];
+    const WORDS: &[(&str, Self)] = &[("tcp", Self::Tcp), ("udp", Self::Udp), ("icmp", Self::Icmp)];
 }
 
 impl Keyword for ProcessorMode {
-    const WORDS: &'static [(&'static str, Self)] =
-        &[("automatic", Self::Automatic), ("manual", Self::Manual)];
+    const WORDS: &[(&str, Self)] = &[("automatic", Self::Automatic), ("manual", Self::Manual)];
 }
 
 impl Keyword for crate::valid::ForwardFlooded {
-    const WORDS: &'static [(&'static str, Self)] = &[
+    const WORDS: &[(&str, Self)] = &[
         ("never", Self::Never),
         ("suspect", Self::Suspect),
         ("always", Self::Always),
@@ -156,7 +152,7 @@ impl Keyword for crate::valid::ForwardFlooded {
 }
 
 impl Keyword for RevertPolicy {
-    const WORDS: &'static [(&'static str, Self)] = &[
+    const WORDS: &[(&str, Self)] = &[
         ("never", Self::Never),
         ("manual", Self::Manual),
         ("immediate", Self::Immediate),
@@ -166,12 +162,11 @@ impl Keyword for RevertPolicy {
 }
 
 impl Keyword for RoutingPlacement {
-    const WORDS: &'static [(&'static str, Self)] =
-        &[("active", Self::Active), ("both", Self::Both)];
+    const WORDS: &[(&str, Self)] = &[("active", Self::Active), ("both", Self::Both)];
 }
 
 impl Keyword for RouteSource {
-    const WORDS: &'static [(&'static str, Self)] = &[
+    const WORDS: &[(&str, Self)] = &[
         ("connected", Self::Connected),
         ("static", Self::Static),
         ("bgp", Self::Bgp),
@@ -180,7 +175,7 @@ impl Keyword for RouteSource {
 }
 
 impl Keyword for RestartMode {
-    const WORDS: &'static [(&'static str, Self)] = &[
+    const WORDS: &[(&str, Self)] = &[
         ("disabled", Self::Disabled),
         ("helper", Self::Helper),
         ("enabled", Self::Enabled),
@@ -196,7 +191,7 @@ pub(crate) enum OspfAuthenticationType {
 }
 
 impl Keyword for OspfAuthenticationType {
-    const WORDS: &'static [(&'static str, Self)] = &[
+    const WORDS: &[(&str, Self)] = &[
         ("none", Self::None),
         ("simple", Self::Simple),
         ("md5", Self::Md5),
@@ -204,27 +199,26 @@ impl Keyword for OspfAuthenticationType {
 }
 
 impl Keyword for OspfVersion {
-    const WORDS: &'static [(&'static str, Self)] = &[("ospfv2", Self::V2), ("ospfv3", Self::V3)];
+    const WORDS: &[(&str, Self)] = &[("ospfv2", Self::V2), ("ospfv3", Self::V3)];
 }
 
 impl Keyword for NetworkType {
-    const WORDS: &'static [(&'static str, Self)] = &[
+    const WORDS: &[(&str, Self)] = &[
         ("broadcast", Self::Broadcast),
         ("point-to-point", Self::PointToPoint),
     ];
 }
 
 impl Keyword for MemberKind {
-    const WORDS: &'static [(&'static str, Self)] =
-        &[("node", Self::Node), ("witness", Self::Witness)];
+    const WORDS: &[(&str, Self)] = &[("node", Self::Node), ("witness", Self::Witness)];
 }
 
 impl Keyword for StoreChoice {
-    const WORDS: &'static [(&'static str, Self)] = &[("sled", Self::Sled), ("redb", Self::Redb)];
+    const WORDS: &[(&str, Self)] = &[("sled", Self::Sled), ("redb", Self::Redb)];
 }
 
 impl Keyword for FastPathChoice {
-    const WORDS: &'static [(&'static str, Self)] = &[
+    const WORDS: &[(&str, Self)] = &[
         ("auto", Self::Auto),
         ("xdp", Self::Xdp),
         ("tc", Self::Tc),
@@ -234,19 +228,19 @@ impl Keyword for FastPathChoice {
 }
 
 impl Keyword for PortChoice {
-    const WORDS: &'static [(&'static str, Self)] = &[("raw", Self::Raw), ("pnet", Self::Pnet)];
+    const WORDS: &[(&str, Self)] = &[("raw", Self::Raw), ("pnet", Self::Pnet)];
 }
 
 impl Keyword for crate::valid::OtlpCompression {
-    const WORDS: &'static [(&'static str, Self)] = &[("none", Self::None), ("gzip", Self::Gzip)];
+    const WORDS: &[(&str, Self)] = &[("none", Self::None), ("gzip", Self::Gzip)];
 }
 
 impl Keyword for crate::valid::OtlpProtocol {
-    const WORDS: &'static [(&'static str, Self)] = &[("http", Self::Http), ("grpc", Self::Grpc)];
+    const WORDS: &[(&str, Self)] = &[("http", Self::Http), ("grpc", Self::Grpc)];
 }
 
 impl Keyword for crate::valid::Replication {
-    const WORDS: &'static [(&'static str, Self)] = &[
+    const WORDS: &[(&str, Self)] = &[
         ("before-send", Self::BeforeSend),
         ("async", Self::Async),
         ("off", Self::Off),

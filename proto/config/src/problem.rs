@@ -125,11 +125,8 @@ impl Problems {
 
 /// Builds the list and the counts from a complete set of problems.
 impl From<Vec<Problem>> for Problems {
-    fn from(mut all: Vec<Problem>) -> Self {
-        all.sort_by_key(|problem| !problem.is_error());
-        let errors = all.iter().filter(|problem| problem.is_error()).count();
-        let warnings = all.len() - errors;
-        Self::new(all, errors, warnings)
+    fn from(all: Vec<Problem>) -> Self {
+        Self::new(Vec::new(), 0, 0).with(all)
     }
 }
 

@@ -110,18 +110,22 @@ impl Branch {
 
     /// Finds the child item called `name`, ignoring case. Keys are not searched.
     pub fn item(&self, name: &str) -> Option<Item> {
-        self.items
-            .iter()
-            .find(|item| item.name().eq_ignore_ascii_case(name))
-            .copied()
+        let mut items = self.items.iter().copied();
+        items.find(|item| item.name().eq_ignore_ascii_case(name))
+    }
+
+    /// The child items that are leaves. Keys are not included.
+    pub(crate) fn leaves(&self) -> impl Iterator<Item = &'static Leaf> {
+        self.items.iter().filter_map(|item| match *item {
+            Item::Leaf(leaf) => Some(leaf),
+            Item::Branch(_) => None,
+        })
     }
 
     /// All keywords that are valid in this branch: keys first, then items.
     pub fn keywords(&self) -> impl Iterator<Item = &'static str> + '_ {
-        self.keys
-            .iter()
-            .map(|key| key.name)
-            .chain(self.items.iter().map(Item::name))
+        let keys = self.keys.iter().map(|key| key.name);
+        keys.chain(self.items.iter().map(Item::name))
     }
 }
 
@@ -173,6 +177,16 @@ impl Leaf {
         Self::new(name, kind, help).disturbs(ChangeImpact::Failover)
     }
 
+    /// Like [`Leaf::new`], for a leaf that needs cluster version 16.
+    const fn v16(name: &'static str, kind: Kind, help: &'static str) -> Self {
+        Self::new(name, kind, help).since(ClusterVersion::V16)
+    }
+
+    /// Like [`Leaf::affecting_sessions`], for a leaf that needs cluster version 16.
+    const fn v16_affecting_sessions(name: &'static str, kind: Kind, help: &'static str) -> Self {
+        Self::v16(name, kind, help).disturbs(ChangeImpact::Flow)
+    }
+
     const fn required(mut self) -> Self {
         self.presence = Presence::Required;
         self
@@ -181,6 +195,10 @@ impl Leaf {
     const fn default(mut self, value: &'static str) -> Self {
         self.presence = Presence::Default(value);
         self
+    }
+
+    const fn default_with_unit(self, value: &'static str, unit: &'static str) -> Self {
+        self.default(value).unit(unit)
     }
 
     const fn at_least_one(mut self) -> Self {
@@ -275,21 +293,18 @@ impl fmt::Display for ChangeImpact {
 }
 
 /// A comment on a list entry. Unlike a `#` comment, it survives edits in the shell.
-pub static DESCRIPTION: Leaf = Leaf::new(
+pub static DESCRIPTION: Leaf = Leaf::v16(
     "description",
     Kind::Text,
     "A comment that 'show config' prints.",
-)
-.since(ClusterVersion::V16);
+);
 
 /// The root of the schema.
-pub static CONFIG: Branch = Branch {
-    name: "config",
-    keys: &[],
-    items: &[Item::Branch(&authority::AUTHORITY)],
-    since: ClusterVersion::V13,
-    help: "The configuration that all members share.",
-};
+pub static CONFIG: Branch = Branch::container(
+    "config",
+    &[Item::Branch(&authority::AUTHORITY)],
+    "The configuration that all members share.",
+);
 
 /// Idle timeouts of a protocol, for traffic that no session-type matches.
 #[derive(Debug)]

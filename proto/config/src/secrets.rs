@@ -58,10 +58,8 @@ pub fn hide(text: &str) -> String {
         return text.to_owned();
     }
     // The tree records only the first position of a value, but a line may be repeated.
-    let values: Vec<_> = secrets_in_text(text)
-        .into_iter()
-        .map(|found| found.word.text)
-        .collect();
+    let secrets = secrets_in_text(text).into_iter();
+    let values: Vec<_> = secrets.map(|found| found.word.text).collect();
     let live = replace_last_tokens(text, |_, line| {
         let mut tokens = line.split_whitespace();
         if !tokens.any(|word| is_secret_keyword(word.trim_matches('"'))) {
@@ -104,10 +102,8 @@ pub fn restore(text: &str, from: &str) -> String {
     if !text.contains(SECRET_MASK) {
         return text.to_owned();
     }
-    let known: BTreeMap<_, _> = secrets_in_text(from)
-        .into_iter()
-        .map(|it| (it.leaf_path, it.word.text))
-        .collect();
+    let secrets = secrets_in_text(from).into_iter();
+    let known: BTreeMap<_, _> = secrets.map(|it| (it.leaf_path, it.word.text)).collect();
     replace_masks(text, |found| known.get(&found.leaf_path).cloned())
 }
 
@@ -148,10 +144,9 @@ struct SecretValue {
 }
 
 fn replace_masks(text: &str, value: impl Fn(&SecretValue) -> Option<String>) -> String {
-    let marks = secrets_in_text(text)
-        .into_iter()
-        .filter(|found| found.word.text == SECRET_MASK);
-    let values = marks.filter_map(|found| Some((found.word.at?.line, value(&found)?)));
+    let secrets = secrets_in_text(text).into_iter();
+    let masks = secrets.filter(|found| found.word.text == SECRET_MASK);
+    let values = masks.filter_map(|found| Some((found.word.at?.line, value(&found)?)));
     let values: BTreeMap<_, _> = values.collect();
     replace_last_tokens(text, |line, _| values.get(&line).cloned())
 }
@@ -162,7 +157,7 @@ fn replace_last_tokens(text: &str, value: impl Fn(u32, &str) -> Option<String>) 
     for (number, line) in (1..).zip(strip_bom(text).split_inclusive('\n')) {
         match value(number, line).and_then(|value| Some((value, split_tokens(line).ok()?.pop()?))) {
             Some((value, (_, column))) => {
-                out.extend((1..column).zip(line.chars()).map(|(_, message)| message));
+                out.extend((1..column).zip(line.chars()).map(|(_, letter)| letter));
                 out.push_str(&quote(&value));
                 out.push('\n');
             }

@@ -31,23 +31,20 @@ impl Branch {
             (&START_PORT, '-', &END_PORT),
             (&IP_ADDRESS, '/', &PREFIX_LENGTH),
         ];
-        let (_, separator, leaf) = forms
-            .into_iter()
-            .find(|(key, ..)| core::ptr::eq(*key, own))?;
+        let (_, separator, leaf) = *forms.iter().find(|it| core::ptr::eq(it.0, own))?;
         let (key, value) = text
             .split_once(separator)
             .filter(|(key, _)| !key.is_empty())?;
         let Item::Leaf(leaf) = self.item(leaf.name)? else {
             return None;
         };
-        Some((
-            key,
-            KeySuffix {
-                separator,
-                leaf,
-                value: value.to_owned(),
-            },
-        ))
+        let value = value.to_owned();
+        let suffix = KeySuffix {
+            separator,
+            leaf,
+            value,
+        };
+        Some((key, suffix))
     }
 }
 

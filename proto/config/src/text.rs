@@ -16,11 +16,8 @@ pub(crate) const MAX_EXCERPT_CHARS: usize = 80;
 
 /// Returns `text`, truncated with an ellipsis if it is too long to quote.
 pub(crate) fn excerpt(text: &str) -> Cow<'_, str> {
-    let end = text
-        .char_indices()
-        .nth(MAX_EXCERPT_CHARS)
-        .map(|(end, _)| end);
-    match end.and_then(|end| text.get(..end)) {
+    let end = text.char_indices().nth(MAX_EXCERPT_CHARS);
+    match end.and_then(|(end, _)| text.get(..end)) {
         Some(beginning) => Cow::Owned(format!("{beginning}…")),
         None => Cow::Borrowed(text),
     }

@@ -42,7 +42,7 @@ impl Block {
 
     /// The configured value of `leaf`, or its default; `None` if it has neither.
     pub(crate) fn find<T: Value>(&self, leaf: &'static Leaf) -> Result<Option<T>, Problem> {
-        match (self.leaf_values(leaf).next(), leaf.default_value()) {
+        match (self.first_value(leaf), leaf.default_value()) {
             (Some(word), _) => self.parse_word(leaf, word).map(Some),
             (None, Some(default)) => T::read(default)
                 .map(Some)
@@ -151,7 +151,7 @@ impl Block {
         reason: impl Into<String>,
         next_step: impl Into<String>,
     ) -> Problem {
-        let word = self.leaf_values(leaf).next();
+        let word = self.first_value(leaf);
         let typed = word.map(|word| excerpt(mask_if_secret(leaf, &word.text)).into_owned());
         Problem {
             severity: Severity::Error,
@@ -179,10 +179,7 @@ impl Block {
         what: &str,
         known: impl Iterator<Item = &'a str>,
     ) -> Problem {
-        let typed = self
-            .leaf_values(leaf)
-            .next()
-            .map_or("", |it| it.text.as_str());
+        let typed = self.texts(leaf).next().unwrap_or_default();
         let mut all: Vec<_> = known.take(MAX_SUGGESTION_CANDIDATES).collect();
         let next_step = match (text::closest_match(typed, all.iter().copied()), all.len()) {
             (Some(near), _) => format!("did you mean {near}?"),
@@ -207,20 +204,15 @@ pub(crate) fn has_same_value(a: &Block, b: &Block, leaf: &'static Leaf) -> bool 
 }
 
 fn canonical_values(block: &Block, leaf: &'static Leaf) -> Option<Vec<String>> {
-    let mut typed = block
-        .leaf_values(leaf)
-        .map(|word| word.text.as_str())
-        .peekable();
+    let mut typed = block.texts(leaf).peekable();
     let missing = typed.peek().is_none();
     if missing && leaf.presence == Presence::Required {
         return None;
     }
     let default = leaf.default_value().filter(|_| missing);
     let one_spelling = |value| {
-        leaf.kind
-            .check(value)
-            .ok()
-            .map(|()| canonical_form(leaf, value))
+        leaf.kind.check(value).ok()?;
+        Some(canonical_form(leaf, value))
     };
     typed.chain(default).map(one_spelling).collect()
 }

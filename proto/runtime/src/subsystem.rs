@@ -134,11 +134,9 @@ async fn catch_panic(task: impl Future<Output = ()>) -> Result<(), String> {
 }
 
 fn panic_text(payload: &(dyn std::any::Any + Send)) -> String {
-    payload
-        .downcast_ref::<&str>()
-        .map(|text| (*text).to_owned())
-        .or_else(|| payload.downcast_ref::<String>().cloned())
-        .unwrap_or_else(|| "panicked without a message".to_owned())
+    let owned = payload.downcast_ref::<String>().map(String::as_str);
+    let text = payload.downcast_ref::<&str>().copied().or(owned);
+    text.unwrap_or("panicked without a message").to_owned()
 }
 
 #[cfg(test)]

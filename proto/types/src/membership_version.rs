@@ -10,7 +10,7 @@ use core::str::FromStr;
 /// generations the higher index wins.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct MembershipVersion {
-    /// The cluster generation; 0 for a member list that was never committed.
+    /// The cluster generation, which each forced quorum increases; 0 for a member list that was never committed.
     pub generation: u64,
     /// The index of the log entry that committed the member list.
     pub index: u64,

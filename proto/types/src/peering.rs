@@ -68,12 +68,12 @@ pub struct PeerSessionView {
     pub translated: Option<Endpoint>,
 }
 
-/// The waypoints of a session as one router sees them.
+/// A session's waypoints (the addresses and ports that it uses between two routers), as one router sees them.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub struct WaypointPair {
-    /// The waypoint of the router whose view this is.
+    /// The address and port of the router whose view this is.
     pub own: Endpoint,
-    /// The waypoint of the remote router.
+    /// The address and port of the remote router.
     pub peer: Endpoint,
 }
 

@@ -11,7 +11,7 @@ pub struct ConflictProbe {
     pub epoch: Epoch,
     /// The number of the sender's virtual routers whose link is down.
     pub links_down: u8,
-    /// Whether the sender has recently received a probe from the other node.
+    /// Whether the sender has recently received a conflict probe from the receiver of this one.
     pub hears_us: bool,
 }
 

@@ -78,7 +78,7 @@ impl EpochGate {
         }
     }
 
-    /// Mirrors the fence to `copy` from now on. Only the first registered copy is used.
+    /// Writes the epoch fence to the kernel's `copy` too from now on. Only the first registered copy is used.
     pub fn mirror_to(&self, copy: KernelFence) {
         let copy = self.0.kernel_copy.get_or_init(|| copy);
         loop {
@@ -227,12 +227,12 @@ pub enum SwitchoverReason {
     Revert,
     /// This node is entering maintenance.
     Maintenance,
-    /// A failover drill; this node reclaims the role afterwards.
+    /// A drill (a test failover); this node reclaims the role afterwards.
     Drill,
     /// The peer is active for the router's first redundancy group and the fabric cannot carry packets between the
     /// nodes, so this group follows.
     Apart,
-    /// A failover drill that disrupted traffic is aborted; this node reclaims the role at once.
+    /// A drill (a test failover) that disrupted traffic is aborted; this node reclaims the role at once.
     Recall,
 }
 

@@ -17,7 +17,7 @@ mod system;
 pub enum MetricFamily {
     /// Thread metrics: `process/thread`.
     Threads,
-    /// Metrics under `traffic-eng/internal-application`.
+    /// Metrics of the queues to the session processors: `traffic-eng/internal-application`.
     InternalApplication,
     /// Session metrics of the node: `aggregate-session/node`.
     Sessions,

@@ -66,15 +66,9 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut SourceFile<'_>) -> O
     let election_timeout = part::read_election_timeout(&mut root, file);
     let security = part::read_security(&mut root, file);
     let membership_version = part::read_membership_version(&mut root, file);
-    let tables = root.read_tables(file, "member").into_iter();
-    let members: Vec<_> = tables
-        .filter_map(|it| part::read_member(it, file))
-        .collect();
-    let hooks = super::hook::read_hooks(&mut root, file);
-    let tables = root.read_tables(file, "ha-link").into_iter();
-    let links: Vec<_> = tables
-        .filter_map(|it| part::read_ha_link(it, file))
-        .collect();
+    let members = root.read_each(file, "member", part::read_member);
+    let hooks = root.read_each(file, "hook", super::hook::read_hook);
+    let links = root.read_each(file, "ha-link", part::read_ha_link);
     let without_quorum = policy::read_quorum_policy(&mut root, &members, &links, file);
     check_members(&root, &members, file);
     check_links(&links, file);
@@ -147,27 +141,27 @@ fn check_members(root: &Table<'_>, members: &[Located<Member>], file: &mut Sourc
     ] {
         let of_kind = members.iter().filter(|member| member.value.kind == kind);
         for extra in of_kind.skip(limit) {
-            let fault =
-                InvalidValue::new(format!("a cluster has {noun} at most"), "remove the member");
-            file.report_value(&extra.clone().map(|member| member.name), fault);
+            let reason = format!("a cluster has {noun} at most");
+            file.reject(&extra.with(&extra.value.name), reason, "remove the member");
         }
     }
     let (mut ids, mut names) = (BTreeSet::new(), BTreeSet::new());
     let mut addresses: BTreeSet<SocketAddr> = BTreeSet::new();
     for member in members {
         if !ids.insert(member.value.id) {
-            let fault =
-                InvalidValue::new("another member has this id", "give each member a unique id");
-            file.report_value(&member.clone().map(|member| member.id), fault);
+            let reason = "another member has this id";
+            let next_step = "give each member a unique id";
+            file.reject(&member.with(member.value.id), reason, next_step);
         }
         if !names.insert(&member.value.name) {
-            let fault = InvalidValue::new("another member has this name", "use a unique value");
-            file.report_value(&member.clone().map(|member| member.name), fault);
+            let reason = "another member has this name";
+            let next_step = "use a unique value";
+            file.reject(&member.with(&member.value.name), reason, next_step);
         }
         for address in &member.value.addresses {
             if !addresses.insert(*address) {
-                let fault = InvalidValue::new("this address is listed twice", "use a unique value");
-                file.report_value(&member.clone().map(|_| *address), fault);
+                let reason = "this address is listed twice";
+                file.reject(&member.with(address), reason, "use a unique value");
             }
         }
     }
@@ -178,13 +172,12 @@ fn check_links(links: &[Located<HaLink>], file: &mut SourceFile<'_>) {
     let (mut names, mut ends) = (BTreeSet::new(), BTreeSet::new());
     for link in links {
         if !names.insert(&link.value.name) {
-            let fault = InvalidValue::new("another HA link has this name", "use a unique value");
-            file.report_value(&link.clone().map(|link| link.name), fault);
+            let reason = "another HA link has this name";
+            file.reject(&link.with(&link.value.name), reason, "use a unique value");
         }
         if !ends.insert(link.value.local) {
-            let fault =
-                InvalidValue::new("another HA link has this local end", "use a unique value");
-            file.report_value(&link.clone().map(|link| link.local), fault);
+            let reason = "another HA link has this local end";
+            file.reject(&link.with(link.value.local), reason, "use a unique value");
         }
     }
 }
@@ -197,11 +190,9 @@ fn local_member(
     let local = members.iter().find(|it| it.value.name == node.value);
     if local.is_none() && !members.is_empty() {
         let names: Vec<_> = members.iter().map(|it| it.value.name.as_str()).collect();
-        let fault = InvalidValue::new(
-            "no member has this name",
-            format!("write one of {}", excerpt(&names.join(", "))),
-        );
-        file.report_value(node, fault);
+        let reason = "no member has this name";
+        let next_step = format!("write one of {}", excerpt(&names.join(", ")));
+        file.reject(node, reason, next_step);
     }
     local.map(|member| member.value.clone())
 }

@@ -32,6 +32,12 @@ impl<T> Located<T> {
             at: self.at,
         }
     }
+
+    /// Gives `value` the same path and position.
+    pub(super) fn with<U>(&self, value: U) -> Located<U> {
+        let (path, at) = (self.path.clone(), self.at);
+        Located { value, path, at }
+    }
 }
 
 /// A TOML table, with the keys that have been looked up in it, so that the others can be reported as unknown.
@@ -81,6 +87,16 @@ impl<'a> SourceFile<'a> {
     pub(super) fn report_value<T: ToString>(&mut self, given: &Located<T>, fault: InvalidValue) {
         let value = Some(given.value.to_string());
         self.report(Some(given.at), &given.path, value, fault);
+    }
+
+    /// Reports the value `given` as invalid for `reason`, with the suggested fix `next_step`.
+    pub(super) fn reject<T: ToString>(
+        &mut self,
+        given: &Located<T>,
+        reason: impl Into<String>,
+        next_step: impl Into<String>,
+    ) {
+        self.report_value(given, InvalidValue::new(reason, next_step));
     }
 
     /// All reported problems, ordered by position.
@@ -212,11 +228,10 @@ impl<'a> Table<'a> {
         let path = self.path_of(key);
         let at = file.position(value.span().start);
         let integer = value.get_ref().as_integer();
-        let value =
-            integer.and_then(|integer| i64::from_str_radix(integer.as_str(), integer.radix()).ok());
+        let value = integer.and_then(|it| i64::from_str_radix(it.as_str(), it.radix()).ok());
         let Some(value) = value else {
-            let fault =
-                InvalidValue::new("it is not a whole number", "write digits without quotes");
+            let next_step = "write digits without quotes";
+            let fault = InvalidValue::new("it is not a whole number", next_step);
             file.report(Some(at), &path, None, fault);
             return None;
         };
@@ -252,11 +267,13 @@ impl<'a> Table<'a> {
         Self::from_value(file, value, path, &format!("a table: [{key}]"))
     }
 
-    pub(super) fn read_tables(
+    /// Reads `key` as an array of tables, and returns the values that `read` makes of the valid ones.
+    pub(super) fn read_each<T>(
         &mut self,
         file: &mut SourceFile<'_>,
         key: &'static str,
-    ) -> Vec<Self> {
+        read: fn(Table<'_>, &mut SourceFile<'_>) -> Option<T>,
+    ) -> Vec<T> {
         let Some(value) = self.lookup(key) else {
             return Vec::new();
         };
@@ -266,12 +283,12 @@ impl<'a> Table<'a> {
             file.report_wrong_type(&path, value, &wanted);
             return Vec::new();
         };
-        (1..)
-            .zip(array.iter())
-            .filter_map(|(number, item)| {
-                Self::from_value(file, item, format!("{path}[{number}]"), &wanted)
-            })
-            .collect()
+        let mut tables = Vec::new();
+        for (number, item) in (1..).zip(array.iter()) {
+            let path = format!("{path}[{number}]");
+            tables.extend(Self::from_value(file, item, path, &wanted));
+        }
+        tables.into_iter().filter_map(|it| read(it, file)).collect()
     }
 
     fn from_value(
@@ -311,11 +328,8 @@ impl<'a> Table<'a> {
 
     /// Attaches the table's own path and position to `value`, for reporting problems with the whole table.
     pub(super) fn locate<T>(&self, value: T) -> Located<T> {
-        Located {
-            value,
-            path: self.path.clone(),
-            at: self.at,
-        }
+        let (path, at) = (self.path.clone(), self.at);
+        Located { value, path, at }
     }
 }
 

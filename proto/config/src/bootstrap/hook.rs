@@ -51,24 +51,17 @@ impl HookRole {
 }
 
 impl Keyword for HookRole {
-    const WORDS: &'static [(&'static str, Self)] = &[
+    const WORDS: &[(&str, Self)] = &[
         (Self::Active.as_str(), Self::Active),
         (Self::Standby.as_str(), Self::Standby),
     ];
 }
 
-pub(super) fn read_hooks(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> Vec<Hook> {
-    let tables = root.read_tables(file, "hook").into_iter();
-    tables.filter_map(|table| read_hook(table, file)).collect()
-}
-
-fn read_hook(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option<Hook> {
+pub(super) fn read_hook(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option<Hook> {
     let command = table.read_strings(file, "command");
     let role = part::read_keyword(&mut table, file, "role");
-    let group = table
-        .has("group")
-        .then(|| part::read_name(&mut table, file, "group"))
-        .flatten();
+    let has_group = table.has("group");
+    let group = has_group.then(|| part::read_name(&mut table, file, "group"));
     let next_step = "write a number from 100 to 300000";
     let timeout_ms =
         part::read_bounded_u32(&mut table, file, ("timeout-ms", 100..=300_000), next_step);
@@ -82,8 +75,7 @@ fn read_hook(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option<Hook> {
         return None;
     };
     if !program.value.starts_with('/') {
-        let fault = InvalidValue::new("it is not an absolute path", example);
-        file.report_value(program, fault);
+        file.reject(program, "it is not an absolute path", example);
     }
     for word in command.iter().filter(|it| it.value.contains('\0')) {
         let fault = InvalidValue::new("it contains a NUL character", "remove the character");
@@ -93,7 +85,7 @@ fn read_hook(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option<Hook> {
         program: program.value.into(),
         arguments: arguments.iter().map(|it| it.value.to_owned()).collect(),
         role,
-        group: group.map(|it| it.value),
+        group: group.flatten().map(|it| it.value),
         timeout: Duration::from_millis(timeout_ms.unwrap_or(DEFAULT_TIMEOUT_MS).into()),
         user,
     })
@@ -105,7 +97,7 @@ fn read_hook_user(table: &mut Table<'_>, file: &mut SourceFile<'_>) -> Option<St
     let is_separator = |it: char| it.is_control() || it.is_whitespace() || it == ':';
     if !(1..=255).contains(&given.value.len()) || given.value.contains(is_separator) {
         let next = "write the name of a local account, such as user = \"nobody\"";
-        file.report_value(&given, InvalidValue::new("it is not a user name", next));
+        file.reject(&given, "it is not a user name", next);
     }
     Some(given.value.to_owned())
 }

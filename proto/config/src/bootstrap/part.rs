@@ -10,7 +10,7 @@ use types::{MAX_MEMBER_ADDRESSES, MembershipVersion, Name, NodeId};
 use super::file::{Located, SourceFile, Table};
 use super::{HaLink, Member, MemberKind, Security};
 use crate::keyword::{self, Keyword};
-use crate::schema::{InvalidValue, Kind};
+use crate::schema::Kind;
 
 const MAX_HA_LINKS: usize = 4;
 
@@ -24,13 +24,11 @@ pub(super) fn read_name(
         table.report_if_missing(file, key, &format!("write {key} = \"…\""));
         return None;
     };
-    match Kind::Name.check(given.value) {
-        Ok(()) => Some(given.map(Name::from)),
-        Err(fault) => {
-            file.report_value(&given, fault);
-            None
-        }
+    if let Err(fault) = Kind::Name.check(given.value) {
+        file.report_value(&given, fault);
+        return None;
     }
+    Some(given.map(Name::from))
 }
 
 /// Reads `key` as one of the keywords of `K`.
@@ -54,8 +52,7 @@ pub(super) fn read_path(
 ) -> Option<Located<PathBuf>> {
     let given = table.read_string(file, key)?;
     if given.value.is_empty() {
-        let fault = InvalidValue::new("it is empty", "write a path");
-        file.report_value(&given, fault);
+        file.reject(&given, "it is empty", "write a path");
         return None;
     }
     Some(given.map(PathBuf::from))
@@ -72,7 +69,7 @@ pub(super) fn read_bounded_u32(
     let value = given.value.try_into().ok().filter(|it| range.contains(it));
     if value.is_none() {
         let reason = format!("it is outside {}–{}", range.start(), range.end());
-        file.report_value(&given, InvalidValue::new(reason, next_step));
+        file.reject(&given, reason, next_step);
     }
     value
 }
@@ -86,7 +83,7 @@ fn parse_endpoint(file: &mut SourceFile<'_>, given: &Located<&str>) -> Option<So
         Ok(address) if address.ip().is_multicast() => "it is a multicast address",
         Ok(address) => return Some(address),
     };
-    file.report_value(given, InvalidValue::new(reason, next_step));
+    file.reject(given, reason, next_step);
     None
 }
 
@@ -102,11 +99,9 @@ pub(super) fn read_membership_version(
     let given = given?;
     let membership_version = given.value.parse().ok();
     if membership_version.is_none() {
-        let fault = InvalidValue::new(
-            "it is not a membership version",
-            "leave it as `tandem` wrote it, or remove the table [membership]",
-        );
-        file.report_value(&given, fault);
+        let reason = "it is not a membership version";
+        let next_step = "leave it as `tandem` wrote it, or remove the table [membership]";
+        file.reject(&given, reason, next_step);
     }
     membership_version
 }
@@ -121,8 +116,7 @@ pub(super) fn read_member(
     }
     let id = id.filter(|id| {
         if id.value == 0 {
-            let fault = InvalidValue::new("id 0 is reserved", "write a number from 1 to 255");
-            file.report_value(id, fault);
+            file.reject(id, "id 0 is reserved", "write a number from 1 to 255");
         }
         id.value != 0
     });
@@ -141,7 +135,7 @@ pub(super) fn read_member(
     }
     if let Some(extra) = texts.get(MAX_MEMBER_ADDRESSES) {
         let reason = format!("a member has {MAX_MEMBER_ADDRESSES} addresses at most");
-        file.report_value(extra, InvalidValue::new(reason, "keep the best ones"));
+        file.reject(extra, reason, "keep the best ones");
     }
     let member = id.zip(name).zip(kind).map(|((id, name), kind)| Member {
         id: NodeId(id.value),
@@ -174,24 +168,20 @@ pub(super) fn read_ha_link(
     {
         file.report_value(device, fault);
     }
-    let link = name
-        .zip(local)
-        .zip(remote)
-        .map(|((name, local), remote)| HaLink {
-            name: name.value,
-            local,
-            remote,
-            device: device.map(|device| device.value.to_owned()),
-        });
+    let ends = local.zip(remote);
+    let link = name.zip(ends).map(|(name, (local, remote))| HaLink {
+        name: name.value,
+        local,
+        remote,
+        device: device.map(|device| device.value.to_owned()),
+    });
     let link = link.map(|link| table.locate(link)).filter(|given| {
         let link = &given.value;
         let is_mixed_family = link.local.is_ipv4() != link.remote.is_ipv4();
         if is_mixed_family || link.local == link.remote {
-            let fault = InvalidValue::new(
-                "local and remote are not two ends of one link",
-                "write two different addresses of the same IP version",
-            );
-            file.report_value(&given.clone().map(|link| link.name), fault);
+            let reason = "local and remote are not two ends of one link";
+            let next_step = "write two different addresses of the same IP version";
+            file.reject(&given.with(&given.value.name), reason, next_step);
         }
         !is_mixed_family
     });
@@ -201,11 +191,9 @@ pub(super) fn read_ha_link(
 
 pub(super) fn check_link_count(links: &[Located<HaLink>], file: &mut SourceFile<'_>) {
     if let Some(extra) = links.get(MAX_HA_LINKS) {
-        let fault = InvalidValue::new(
-            format!("two nodes have {MAX_HA_LINKS} HA links at most"),
-            "keep the most independent ones",
-        );
-        file.report_value(&extra.clone().map(|link| link.name), fault);
+        let reason = format!("two nodes have {MAX_HA_LINKS} HA links at most");
+        let next_step = "keep the most independent ones";
+        file.reject(&extra.with(&extra.value.name), reason, next_step);
     }
 }
 
@@ -247,9 +235,8 @@ pub(super) fn read_security(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> 
     match (tls, lab) {
         (Some(mut tls), lab) => {
             if let Some(lab) = lab {
-                let fault =
-                    InvalidValue::new("there is a [tls] table as well", "keep one of the two");
-                file.report_value(&lab, fault);
+                let reason = "there is a [tls] table as well";
+                file.reject(&lab, reason, "keep one of the two");
             }
             let mut needed = |key| {
                 let path = read_path(&mut tls, file, key);
@@ -271,11 +258,11 @@ pub(super) fn read_security(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> 
         }
         (None, Some(_)) => {
             if let Some(key) = heartbeat_key {
-                let fault = InvalidValue::new(
+                file.reject(
+                    &key.map(|path| path.display().to_string()),
                     "it has no effect with insecure-lab",
                     "remove one of the two",
                 );
-                file.report_value(&key.map(|path| path.display().to_string()), fault);
             }
             Some(Security::InsecureLab)
         }

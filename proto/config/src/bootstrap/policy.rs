@@ -1,7 +1,7 @@
 //! Parses the `[ha]` table of `node.toml`: the cluster's policy without a quorum.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use super::file::{Located, SourceFile, Table};
@@ -27,8 +27,7 @@ enum QuorumPolicyKeyword {
 }
 
 impl Keyword for QuorumPolicyKeyword {
-    const WORDS: &'static [(&'static str, Self)] =
-        &[("freeze", Self::Freeze), ("survive", Self::Survive)];
+    const WORDS: &[(&str, Self)] = &[("freeze", Self::Freeze), ("survive", Self::Survive)];
 }
 
 /// Reads the policy for a lost quorum from the optional `[ha]` table. The table is allowed together with a witness,
@@ -42,12 +41,9 @@ pub(super) fn read_quorum_policy(
     let Some(mut table) = root.read_table(file, "ha") else {
         return WithoutQuorum::Freeze;
     };
-    let choice: Option<QuorumPolicyKeyword> =
-        part::read_keyword(&mut table, file, "without-quorum");
+    let choice = part::read_keyword(&mut table, file, "without-quorum");
     let hold_time = table.read_string(file, "hold-time");
-    let hold = hold_time
-        .as_ref()
-        .and_then(|text| read_hold_time(text, file));
+    let hold = hold_time.and_then(|text| read_hold_time(&text, file));
     let texts = table.read_strings(file, "anchors");
     let tie_breakers = read_tie_breakers(&texts, members, links, file);
     let wanted = match choice {
@@ -87,7 +83,7 @@ fn read_hold_time(given: &Located<&str>, file: &mut SourceFile<'_>) -> Option<Du
         Some(_) => "it is outside 2s–1h",
         None => "it is not a number followed by s, m or h",
     };
-    file.report_value(given, InvalidValue::new(reason, next_step));
+    file.reject(given, reason, next_step);
     None
 }
 
@@ -113,13 +109,9 @@ fn read_tie_breakers(
     file: &mut SourceFile<'_>,
 ) -> Vec<IpAddr> {
     let of_members = members.iter().flat_map(|member| &member.value.addresses);
-    let of_links = links
-        .iter()
-        .flat_map(|link| [&link.value.local, &link.value.remote]);
-    let ours: BTreeSet<_> = of_members
-        .chain(of_links)
-        .map(std::net::SocketAddr::ip)
-        .collect();
+    let links = links.iter().map(|link| &link.value);
+    let of_links = links.flat_map(|link| [&link.local, &link.remote]);
+    let ours: BTreeSet<_> = of_members.chain(of_links).map(SocketAddr::ip).collect();
     let mut tie_breakers = Vec::new();
     for text in texts {
         let fault = match text.value.parse::<IpAddr>() {
@@ -135,8 +127,7 @@ fn read_tie_breakers(
     }
     if let Some(extra) = texts.get(MAX_TIE_BREAKERS) {
         let reason = format!("at most {MAX_TIE_BREAKERS} anchors are allowed");
-        let fault = InvalidValue::new(reason, "keep the most independent ones");
-        file.report_value(extra, fault);
+        file.reject(extra, reason, "keep the most independent ones");
     }
     tie_breakers
 }
@@ -155,10 +146,8 @@ fn tie_breaker_fault(
     } else {
         return None;
     };
-    Some(InvalidValue::new(
-        reason,
-        "write the address of a gateway or a server that answers to ping",
-    ))
+    let next_step = "write the address of a gateway or a server that answers to ping";
+    Some(InvalidValue::new(reason, next_step))
 }
 
 #[cfg(test)]

@@ -54,7 +54,7 @@ impl Entries {
 
     fn position(&self, keys: &[LocatedText]) -> Option<usize> {
         match &self.positions {
-            Some(places) => places.get(keys).copied(),
+            Some(positions) => positions.get(keys).copied(),
             None => self.blocks.iter().position(|it| it.keys == keys),
         }
     }
@@ -66,42 +66,39 @@ impl Entries {
     /// Removes and returns the block with these keys. The other keys are not rehashed, because a merge may remove every
     /// entry.
     pub(super) fn take(&mut self, keys: &[LocatedText]) -> Option<Arc<Block>> {
-        let place = self.position(keys)?;
-        if let Some(places) = self.positions.as_mut().map(Arc::make_mut) {
-            places.remove(keys);
-            places
-                .values_mut()
-                .filter(|it| **it > place)
-                .for_each(|it| *it -= 1);
+        let index = self.position(keys)?;
+        if let Some(positions) = self.positions.as_mut().map(Arc::make_mut) {
+            positions.remove(keys);
+            let later = positions.values_mut().filter(|it| **it > index);
+            later.for_each(|it| *it -= 1);
         }
-        Some(self.blocks.remove(place))
+        Some(self.blocks.remove(index))
     }
 
-    /// Moves the block with `keys` within the list. `place` receives the index that the block with the keys `beside`
-    /// has without the moved block, and returns the new index.
+    /// Moves the block with `keys` within the list. `new_index` receives the index that the block with the keys
+    /// `beside` has without the moved block, and returns the new index.
     pub(super) fn move_entry(
         &mut self,
         keys: &[LocatedText],
         beside: &[LocatedText],
-        place: impl FnOnce(Option<usize>) -> usize,
+        new_index: impl FnOnce(Option<usize>) -> usize,
     ) {
         let is_movable = keys != beside && !self.has_branch(&RULE);
         if let Some(block) = is_movable.then(|| self.take(keys)).flatten() {
-            self.insert(place(self.position(beside)).min(self.blocks.len()), block);
+            let index = new_index(self.position(beside));
+            self.insert(index.min(self.blocks.len()), block);
         }
     }
 
-    fn insert(&mut self, place: usize, block: Arc<Block>) -> &mut Arc<Block> {
-        if let Some(places) = self.positions.as_mut().map(Arc::make_mut) {
-            if place < self.blocks.len() {
-                places
-                    .values_mut()
-                    .filter(|it| **it >= place)
-                    .for_each(|it| *it += 1);
+    fn insert(&mut self, index: usize, block: Arc<Block>) -> &mut Arc<Block> {
+        if let Some(positions) = self.positions.as_mut().map(Arc::make_mut) {
+            if index < self.blocks.len() {
+                let later = positions.values_mut().filter(|it| **it >= index);
+                later.for_each(|it| *it += 1);
             }
-            places.insert(block.keys.clone(), place);
+            positions.insert(block.keys.clone(), index);
         }
-        self.blocks.insert_mut(place, block)
+        self.blocks.insert_mut(index, block)
     }
 
     /// Returns the block with these keys, and creates it with `make` if it is missing.
@@ -114,22 +111,21 @@ impl Entries {
         keys: &[LocatedText],
         make: impl FnOnce(&'static Branch, &[LocatedText]) -> Block,
     ) -> &mut Block {
-        if let Some(place) = self.position(keys) {
-            return Arc::make_mut(&mut self.blocks[place]);
+        if let Some(index) = self.position(keys) {
+            return Arc::make_mut(&mut self.blocks[index]);
         }
         if self.positions.is_none() && self.blocks.len() >= MAX_UNINDEXED_LEN {
-            self.positions = Some(Arc::new(
-                self.iter().map(|it| it.keys.clone()).zip(0..).collect(),
-            ));
+            let keys = self.iter().map(|it| it.keys.clone());
+            self.positions = Some(Arc::new(keys.zip(0..).collect()));
         }
         let block = make(self.branch, keys);
         let number = |it: &Block| (it.key().len(), it.key().to_owned());
-        let place = if self.has_branch(&RULE) {
+        let index = if self.has_branch(&RULE) {
             self.blocks
                 .partition_point(|it| number(it) < number(&block))
         } else {
             self.blocks.len()
         };
-        Arc::make_mut(self.insert(place, Arc::new(block)))
+        Arc::make_mut(self.insert(index, Arc::new(block)))
     }
 }

@@ -48,10 +48,8 @@ impl DiffBuilder {
     }
 
     fn diff_leaf(&mut self, leaf: &'static Leaf, old: Option<&Block>, new: &Block, path: &Path) {
-        let old: Vec<_> = old
-            .into_iter()
-            .flat_map(|old| old.leaf_values(leaf))
-            .collect();
+        let old = old.into_iter().flat_map(|old| old.leaf_values(leaf));
+        let old: Vec<_> = old.collect();
         let new: Vec<_> = new.leaf_values(leaf).collect();
         if old == new {
             return;
@@ -121,14 +119,9 @@ impl DiffBuilder {
 
 /// The most severe impact of adding or removing anything in `block`.
 fn worst_impact(block: &Block) -> ChangeImpact {
-    let typed = block.branch.items.iter().filter_map(|item| match item {
-        Item::Leaf(leaf) => block.leaf_values(leaf).next().map(|_| *leaf),
-        Item::Branch(_) => None,
-    });
-    let own = typed
-        .chain(block.branch.keys.iter().copied())
-        .map(|leaf| leaf.disturbs);
-    own.chain(block.children().map(worst_impact))
-        .max()
-        .unwrap_or(ChangeImpact::None)
+    let set = block.branch.leaves().filter(|leaf| block.has(leaf));
+    let own = set.chain(block.branch.keys.iter().copied());
+    let inner = block.children().map(worst_impact);
+    let worst = own.map(|leaf| leaf.disturbs).chain(inner).max();
+    worst.unwrap_or(ChangeImpact::None)
 }

@@ -16,11 +16,7 @@ impl Edit {
         let words =
             split_tokens(line).map_err(|_| misread(0, "it has an invalid quote or character"))?;
         let mut words = words.into_iter().map(|(word, _)| word).peekable();
-        let mut skip = |keyword: &str| {
-            words
-                .next_if(|it| it.eq_ignore_ascii_case(keyword))
-                .is_some()
-        };
+        let mut skip = |word: &str| words.next_if(|it| it.eq_ignore_ascii_case(word)).is_some();
         let deletes = skip("delete");
         let moves = !deletes && skip("move");
         skip("config");

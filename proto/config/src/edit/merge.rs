@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Edit, MoveTarget, Path, diff};
+use super::{Change, Edit, MoveTarget, Path, diff};
 use crate::candidate::Candidate;
 use crate::schema::Leaf;
 
@@ -64,10 +64,9 @@ pub fn conflicts(base: &Candidate, ours: &Candidate, theirs: &Candidate) -> Vec<
     let orders = conflicting_orders(base, ours, theirs).into_iter();
     let orders = orders.map(|(path, entry)| {
         let [base, ours, theirs] = [base, ours, theirs].map(|side| {
-            let entries = sibling_keys(side, &entry)
-                .into_iter()
-                .map(|keys| keys.join(" "));
-            entries.collect::<Vec<_>>().join(", ")
+            let entries = sibling_keys(side, &entry);
+            let entries: Vec<_> = entries.iter().map(|keys| keys.join(" ")).collect();
+            entries.join(", ")
         });
         Conflict {
             path,
@@ -138,10 +137,7 @@ pub fn merge(base: &Candidate, ours: &Candidate, theirs: &Candidate, winner: Mer
         });
         let changes = gone.map(|(block, path)| {
             restored.insert(path.to_string());
-            diff::changes_to_create(block, &path)
-                .into_iter()
-                .map(|change| change.edit)
-                .collect()
+            edits_of(diff::changes_to_create(block, &path))
         });
         for edit in changes.unwrap_or_else(|| vec![edit]) {
             // The target of a removal may be gone already.
@@ -161,10 +157,11 @@ pub fn merge(base: &Candidate, ours: &Candidate, theirs: &Candidate, winner: Mer
 }
 
 fn edits_since_base(base: &Candidate, side: &Candidate) -> Vec<Edit> {
-    diff(base, side)
-        .into_iter()
-        .map(|change| change.edit)
-        .collect()
+    edits_of(diff(base, side))
+}
+
+fn edits_of(changes: Vec<Change>) -> Vec<Edit> {
+    changes.into_iter().map(|change| change.edit).collect()
 }
 
 /// An index of one side's edits, for finding conflicts with the other side's.

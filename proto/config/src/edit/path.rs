@@ -35,11 +35,7 @@ impl PathStep {
     /// `80-95`.
     pub(super) fn find<'a>(&self, parent: &'a Block) -> Option<&'a Block> {
         let block = parent.entry(self.branch, &self.key_words())?;
-        let has = |suffix: &KeySuffix| {
-            block
-                .leaf_values(suffix.leaf)
-                .any(|it| it.text == suffix.value)
-        };
+        let has = |suffix: &KeySuffix| block.texts(suffix.leaf).any(|it| it == suffix.value);
         self.suffix.as_ref().is_none_or(has).then_some(block)
     }
 
@@ -154,9 +150,8 @@ impl Path {
     /// The path's branch names and keys, without the leading `config`.
     pub fn words(&self) -> impl Iterator<Item = &str> {
         self.0.iter().flat_map(|step| {
-            [step.branch.name]
-                .into_iter()
-                .chain(step.keys.iter().map(String::as_str))
+            let keys = step.keys.iter().map(String::as_str);
+            core::iter::once(step.branch.name).chain(keys)
         })
     }
 

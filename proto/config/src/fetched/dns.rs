@@ -39,7 +39,7 @@ pub enum Response {
 }
 
 impl Query {
-    /// A query for the records of `kind`, [`TYPE_A`] or [`TYPE_AAAA`]; `None` if `name` is not a DNS name.
+    /// A query for the records of `record_type`, [`TYPE_A`] or [`TYPE_AAAA`]; `None` if `name` is not a DNS name.
     pub fn new(id: u16, name: &str, record_type: u16) -> Option<Self> {
         let header = [id, RECURSION_DESIRED, 1, 0, 0, 0];
         let mut message = header.map(u16::to_be_bytes).concat();

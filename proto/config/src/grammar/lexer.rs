@@ -127,19 +127,20 @@ fn read_quoted(rest: &mut impl Iterator<Item = char>, word: &mut String) -> Resu
 }
 
 fn quote_problem(at: Position, fault: QuoteError) -> Problem {
-    let (reason, next_step) = match fault {
-        QuoteError::Unterminated => (
-            "the quoted word has no closing quote on this line".to_owned(),
-            "end it with \"".to_owned(),
+    let error =
+        |reason: &str, next_step| Problem::error(Some(at), "quoted word", reason, next_step);
+    match fault {
+        QuoteError::Unterminated => error(
+            "the quoted word has no closing quote on this line",
+            "end it with \"",
         ),
-        QuoteError::UnknownEscape(c) => (
-            format!("{c:?} cannot follow a backslash in a quoted word"),
-            r#"type \\ for a backslash, \" for a quote, \n, \r or \t"#.to_owned(),
+        QuoteError::UnknownEscape(c) => error(
+            &format!("{c:?} cannot follow a backslash in a quoted word"),
+            r#"type \\ for a backslash, \" for a quote, \n, \r or \t"#,
         ),
-        QuoteError::TextAfterQuote => (
-            "text directly follows the closing quote".to_owned(),
-            "put a space between".to_owned(),
+        QuoteError::TextAfterQuote => error(
+            "text directly follows the closing quote",
+            "put a space between",
         ),
-    };
-    Problem::error(Some(at), "quoted word", reason, next_step)
+    }
 }

@@ -139,12 +139,8 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
                 return self.parse_block(block, opened_at);
             };
             self.check_keyword_case(word);
-            if let Some(key) = block
-                .branch
-                .keys
-                .iter()
-                .position(|key| word.is_keyword(key.name))
-            {
+            let mut key_leaves = block.branch.keys.iter();
+            if let Some(key) = key_leaves.position(|key| word.is_keyword(key.name)) {
                 return self.check_repeated_key(block, key, word, rest);
             }
             match block.branch.item(&word.text) {
@@ -182,12 +178,9 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
             self.set_leaf(block, suffix.leaf, token.to_value(suffix.value), token);
             return block;
         }
-        let keys: Vec<_> = branch
-            .keys
-            .iter()
-            .zip(keys)
-            .map(|(leaf, key)| self.standard_spelling(leaf, key))
-            .collect();
+        let keys = branch.keys.iter().zip(keys);
+        let keys = keys.map(|(leaf, key)| self.standard_spelling(leaf, key));
+        let keys: Vec<_> = keys.collect();
         parent.child_or_insert(branch, &keys, at)
     }
 
@@ -211,12 +204,8 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
             let own = excerpt(&own.text);
             let reason = format!("it is not {own}, the {} of this block", word.text);
             let next_step = format!("type {own}, or leave the line out");
-            self.report(
-                value,
-                &join_path(&block.path, &word.text),
-                &reason,
-                &next_step,
-            );
+            let path = join_path(&block.path, &word.text);
+            self.report(value, &path, &reason, &next_step);
         }
     }
 
@@ -238,12 +227,8 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
             }
             _ => {
                 // The tokens after a secret may be part of the secret, so mask them too.
-                let hidden: Vec<_> = rest
-                    .iter()
-                    .take(2)
-                    .map(|it| mask_secret_token(leaf, it))
-                    .collect();
-                self.single_value(&block.path, word, &hidden);
+                let masked = rest.iter().take(2).map(|it| mask_secret_token(leaf, it));
+                self.single_value(&block.path, word, &masked.collect::<Vec<_>>());
             }
         }
     }
@@ -259,10 +244,8 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
             let place = first.at.map_or(String::new(), |at| format!(" at {at}"));
             let first = excerpt(mask_if_secret(leaf, &first.text));
             let reason = format!("it is already {first}{place}, and takes one value");
-            let (path, typed) = (
-                join_path(&block.path, leaf.name),
-                mask_secret_token(leaf, typed),
-            );
+            let path = join_path(&block.path, leaf.name);
+            let typed = mask_secret_token(leaf, typed);
             self.report(&typed, &path, &reason, "keep one of the two lines");
         }
     }
@@ -277,10 +260,8 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         match rest {
             [value] => Some(value),
             [] => {
-                let (path, next_step) = (
-                    join_path(path, &word.text),
-                    "type its value on the same line",
-                );
+                let path = join_path(path, &word.text);
+                let next_step = "type its value on the same line";
                 self.report_at(word.at, &path, "no value follows it", next_step);
                 None
             }
@@ -326,11 +307,8 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         }
         while self.next_if(deeper).is_some() {}
         let its_exit = |next: &Line<'_>| {
-            let exit = next
-                .words
-                .first()
-                .is_some_and(|word| word.is_keyword("exit"));
-            exit && next.indent == line.indent
+            let first = next.words.first();
+            first.is_some_and(|word| word.is_keyword("exit")) && next.indent == line.indent
         };
         self.next_if(its_exit);
     }
@@ -382,12 +360,8 @@ fn join_path(path: &str, word: &str) -> String {
 }
 
 /// Formats a configuration path for messages. The empty path of the root is shown as `config`.
-fn display_path(path: &str) -> String {
-    if path.is_empty() {
-        CONFIG.name.to_owned()
-    } else {
-        path.to_owned()
-    }
+fn display_path(path: &str) -> &str {
+    if path.is_empty() { CONFIG.name } else { path }
 }
 
 /// Maps each schema keyword to the path of its branch, or to `None` if it occurs in several branches.

@@ -18,13 +18,8 @@ pub fn render(candidate: &Candidate) -> String {
 /// Writes a block in its shortest form: without indentation or repeated keys, and on one line if it has only one
 /// statement.
 fn write_compact(out: &mut String, from: &Block) {
-    let leaves = from.branch.items.iter().filter_map(|item| match item {
-        Item::Leaf(leaf) => Some(*leaf),
-        Item::Branch(_) => None,
-    });
-    let values: Vec<_> = leaves
-        .flat_map(|leaf| from.leaf_values(leaf).map(move |word| (leaf, word)))
-        .collect();
+    let values = |leaf| from.leaf_values(leaf).map(move |word| (leaf, word));
+    let values: Vec<_> = from.branch.leaves().flat_map(values).collect();
     out.push_str(from.branch.name);
     for key in &from.keys {
         out.push(' ');

@@ -142,8 +142,7 @@ pub static UNLOCK_TIME: Leaf = Leaf::new(
     Kind::number(1, 86_400),
     "Duration of the lockout.",
 )
-.default("1800")
-.unit("s");
+.default_with_unit("1800", "s");
 
 /// The minimum password length.
 pub static MIN_PASSWORD_LENGTH: Leaf = Leaf::new(

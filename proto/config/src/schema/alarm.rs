@@ -19,8 +19,7 @@ pub static TRIGGER_THRESHOLD: Leaf = Leaf::new(
     Kind::number(0, 100),
     "Average CPU utilization of the node's session processors at which the alarm triggers.",
 )
-.default("85")
-.unit("%");
+.default_with_unit("85", "%");
 
 /// How long utilization must stay high before the overload alarm is raised.
 pub static TRIGGER_WINDOW: Leaf = Leaf::new(
@@ -28,8 +27,7 @@ pub static TRIGGER_WINDOW: Leaf = Leaf::new(
     WAITING_WINDOW_KIND,
     "How long utilization must stay at or above the trigger threshold to raise the alarm.",
 )
-.default("180")
-.unit("s");
+.default_with_unit("180", "s");
 
 /// The CPU utilization at which the overload alarm clears.
 pub static CLEAR_THRESHOLD: Leaf = Leaf::new(
@@ -37,8 +35,7 @@ pub static CLEAR_THRESHOLD: Leaf = Leaf::new(
     Kind::number(0, 100),
     "Average utilization at which the alarm clears; below alarm-trigger-threshold.",
 )
-.default("70")
-.unit("%");
+.default_with_unit("70", "%");
 
 /// How long utilization must stay low before the overload alarm clears.
 pub static CLEAR_WINDOW: Leaf = Leaf::new(
@@ -46,11 +43,10 @@ pub static CLEAR_WINDOW: Leaf = Leaf::new(
     WAITING_WINDOW_KIND,
     "How long utilization must stay at or below the clear threshold to clear the alarm.",
 )
-.default("180")
-.unit("s");
+.default_with_unit("180", "s");
 
 /// The CPU utilization at which a single session processor raises an overload alarm.
-pub static THREAD_THRESHOLD: Leaf = Leaf::new("max-thread-trigger-threshold", Kind::number(0, 100), "Utilization at which the busiest of several session processors raises its own alarm, with the same windows; an average hides one large flow.").default("95").unit("%");
+pub static THREAD_THRESHOLD: Leaf = Leaf::new("max-thread-trigger-threshold", Kind::number(0, 100), "Utilization at which the busiest of several session processors raises its own alarm, with the same windows; an average hides one large flow.").default_with_unit("95", "%");
 
 /// Thresholds of the session processor overload alarms.
 pub static THRESHOLD_PROFILE: Branch = Branch::container(
@@ -65,49 +61,49 @@ pub static THRESHOLD_PROFILE: Branch = Branch::container(
     "Thresholds of the session processor overload alarms.",
 );
 
-/// Shelves alarms by category.
+/// Shelves (hides) alarms by category.
 pub static CATEGORY: Leaf = Leaf::new(
     "category",
     Kind::Choice(keywords::<Category>),
     "Alarms of this category.",
 );
 
-/// Shelves alarms by severity.
+/// Shelves (hides) alarms by severity.
 pub static SEVERITY: Leaf = Leaf::new(
     "severity",
     Kind::Choice(keywords::<Severity>),
     "Alarms of this severity.",
 );
 
-/// Shelves the alarms of one node.
+/// Shelves (hides) the alarms of one node.
 pub static NODE_NAME: Leaf =
     Leaf::new("node-name", Kind::Name, "Alarms whose source is this node.");
 
-/// Shelves the alarms of one router.
+/// Shelves (hides) the alarms of one router.
 pub static ROUTER_NAME: Leaf = Leaf::new("router-name", Kind::Name, "Alarms of this router.");
 
-/// Shelves alarms whose node name matches a regular expression.
+/// Shelves (hides) alarms whose node name matches a regular expression.
 pub static NODE_NAME_REGEX: Leaf = Leaf::new(
     "node-name-regex",
     Kind::Pattern,
     "Alarms whose node name matches.",
 );
 
-/// Shelves alarms whose router name matches a regular expression.
+/// Shelves (hides) alarms whose router name matches a regular expression.
 pub static ROUTER_NAME_REGEX: Leaf = Leaf::new(
     "router-name-regex",
     Kind::Pattern,
     "Alarms whose router name matches.",
 );
 
-/// Shelves alarms whose message matches a regular expression.
+/// Shelves (hides) alarms whose message matches a regular expression.
 pub static MESSAGE_REGEX: Leaf = Leaf::new(
     "message-regex",
     Kind::Pattern,
     "Alarms whose message matches.",
 );
 
-/// Whether an alarm must match all criteria of a shelf or any of them.
+/// Whether an alarm must match all criteria of a shelf (a rule that hides alarms) or any of them.
 pub static MATCH_TYPE: Leaf = Leaf::new(
     "match-type",
     Kind::Choice(keywords::<MatchType>),
@@ -133,7 +129,7 @@ pub static SHELF: Branch = Branch::list(
     "Alarms that only 'show alarms shelved' shows. They are raised, cleared and recorded like all others.",
 );
 
-/// The `alarm-shelving` container, which holds all shelves.
+/// The `alarm-shelving` container, which holds the rules that hide alarms.
 pub static SHELVING: Branch = Branch::container(
     "alarm-shelving",
     &[Item::Branch(&SHELF)],

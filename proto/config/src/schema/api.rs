@@ -66,8 +66,7 @@ pub static RECOVERY_SIZE: Leaf = Leaf::new(
     Kind::number(1_024, 4_096),
     "Maximum total size of the messages that a recoverable session keeps.",
 )
-.default("4096")
-.unit("KiB");
+.default_with_unit("4096", "KiB");
 
 /// When WebSocket messages are replicated to the peer node.
 pub static RECOVERY_REPLICATION: Leaf = Leaf::new(
@@ -78,7 +77,7 @@ pub static RECOVERY_REPLICATION: Leaf = Leaf::new(
 .default("before-send");
 
 /// How long a WebSocket session recovery waits for the node that owns the session.
-pub static RECOVERY_CLAIM_WAIT: Leaf = Leaf::new("claim-wait", Kind::number(100, 2_500), "For how long a recovery waits for the node that has the session, or for a quorum to do without it.").default("1500").unit("ms");
+pub static RECOVERY_CLAIM_WAIT: Leaf = Leaf::new("claim-wait", Kind::number(100, 2_500), "For how long a recovery waits for the node that has the session, or for a quorum to do without it.").default_with_unit("1500", "ms");
 
 /// The rate limit for WebSocket session recoveries per client address.
 pub static RECOVERIES_PER_ADDRESS: Leaf = Leaf::new(
@@ -94,8 +93,7 @@ pub static PING_INTERVAL: Leaf = Leaf::new(
     Kind::number(1, 300),
     "Interval between pings to a WebSocket client.",
 )
-.default("15")
-.unit("s");
+.default_with_unit("15", "s");
 
 /// How long a WebSocket client may take to answer a ping.
 pub static PONG_TIMEOUT: Leaf = Leaf::new(
@@ -103,8 +101,7 @@ pub static PONG_TIMEOUT: Leaf = Leaf::new(
     Kind::number(2, 300),
     "A client is disconnected after being silent for ping-interval plus this time.",
 )
-.default("20")
-.unit("s");
+.default_with_unit("20", "s");
 
 /// The send queue size above which updates to a WebSocket client are coalesced.
 pub static QUEUE_SOFT_LIMIT: Leaf = Leaf::new(
@@ -112,8 +109,7 @@ pub static QUEUE_SOFT_LIMIT: Leaf = Leaf::new(
     Kind::number(32, 1_024),
     "Send queue size above which a client receives only the latest state of each object.",
 )
-.default("512")
-.unit("KiB");
+.default_with_unit("512", "KiB");
 
 /// The send queue size above which a WebSocket client is disconnected.
 pub static QUEUE_HARD_LIMIT: Leaf = Leaf::new(
@@ -121,8 +117,7 @@ pub static QUEUE_HARD_LIMIT: Leaf = Leaf::new(
     Kind::number(512, 2_048),
     "Send queue size, excluding a replay of recovery-size, above which a client is disconnected.",
 )
-.default("2048")
-.unit("KiB");
+.default_with_unit("2048", "KiB");
 
 /// How long a WebSocket session stays recoverable after a disconnect.
 pub static RECOVERY_TTL: Leaf = Leaf::new(
@@ -130,12 +125,11 @@ pub static RECOVERY_TTL: Leaf = Leaf::new(
     Kind::number(5, 600),
     "For how long a WebSocket session can be recovered after its connection has dropped.",
 )
-.default("30")
-.unit("s");
+.default_with_unit("30", "s");
 
 /// How long a WebSocket message waits for the peer node's acknowledgement.
 pub static PEER_ACK_TIMEOUT: Leaf = Leaf::new("peer-ack-timeout", Kind::number(10, 5_000),
-    "How long a message of a recoverable session waits for the other node's acknowledgement before it is sent unreplicated.").default("250").unit("ms");
+    "How long a message of a recoverable session waits for the other node's acknowledgement before it is sent unreplicated.").default_with_unit("250", "ms");
 
 /// Whether the Prometheus endpoint `/metrics` is enabled.
 pub static PROMETHEUS: Leaf = Leaf::new(

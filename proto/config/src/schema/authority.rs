@@ -113,8 +113,7 @@ pub static IDLE_TIMEOUT: Leaf = Leaf::new(
     Kind::number(1_000, 604_800_000),
     "How long an established session may be idle.",
 )
-.default("180000")
-.unit("ms");
+.default_with_unit("180000", "ms");
 
 /// The idle timeout of sessions that are not yet established.
 pub static INITIAL_TIMEOUT: Leaf = Leaf::new(
@@ -122,8 +121,7 @@ pub static INITIAL_TIMEOUT: Leaf = Leaf::new(
     Kind::number(1_000, 604_800_000),
     "How long a session may be idle until it is established.",
 )
-.default("10000")
-.unit("ms");
+.default_with_unit("10000", "ms");
 
 /// Idle timeouts for the listed protocols and ports.
 pub static SESSION_TYPE: Branch = Branch::list(

@@ -33,8 +33,7 @@ pub static HOLD_TIME: Leaf = Leaf::affecting_sessions(
     Kind::number(3, 65_535),
     "A neighbor is declared down after this much silence; keepalives are sent at a third of it.",
 )
-.default("90")
-.unit("s");
+.default_with_unit("90", "s");
 
 /// The interval between BGP connection attempts (RFC 4271 §10).
 pub static CONNECT_RETRY: Leaf = Leaf::affecting_sessions(
@@ -42,35 +41,31 @@ pub static CONNECT_RETRY: Leaf = Leaf::affecting_sessions(
     Kind::number(1, 65_535),
     "Time between two attempts to connect. After a takeover most neighbors refuse the first one.",
 )
-.default("2")
-.unit("s");
+.default_with_unit("2", "s");
 
 /// The interval between BGP keepalives (RFC 4271 §10).
-pub static KEEPALIVE_INTERVAL: Leaf = Leaf::affecting_sessions(
+pub static KEEPALIVE_INTERVAL: Leaf = Leaf::v16_affecting_sessions(
     "keepalive-interval",
     Kind::number(1, 21_845),
     "Time between keepalives. A third of the hold-time is the default and the maximum.",
 )
-.unit("s")
-.since(ClusterVersion::V16);
+.unit("s");
 
 /// Overrides [`HOLD_TIME`] for one neighbour.
-pub static NEIGHBOR_HOLD_TIME: Leaf = Leaf::affecting_sessions(
+pub static NEIGHBOR_HOLD_TIME: Leaf = Leaf::v16_affecting_sessions(
     "hold-time",
     Kind::number(3, 65_535),
     "The hold time offered to this neighbor.",
 )
-.unit("s")
-.since(ClusterVersion::V16);
+.unit("s");
 
 /// Overrides [`CONNECT_RETRY`] for one neighbour.
-pub static NEIGHBOR_CONNECT_RETRY: Leaf = Leaf::affecting_sessions(
+pub static NEIGHBOR_CONNECT_RETRY: Leaf = Leaf::v16_affecting_sessions(
     "connect-retry",
     Kind::number(1, 65_535),
     "Time between attempts to connect to this neighbor.",
 )
-.unit("s")
-.since(ClusterVersion::V16);
+.unit("s");
 
 /// The `timers` container of one BGP neighbour, which overrides the default timers.
 pub static NEIGHBOR_TIMERS: Branch = Branch::container(
@@ -105,8 +100,7 @@ pub static RESTART_TIME: Leaf = Leaf::affecting_sessions(
     Kind::number(1, 4_095),
     "How long neighbors are asked to wait for this router.",
 )
-.default("120")
-.unit("s");
+.default_with_unit("120", "s");
 
 /// How long stale routes of a restarted neighbour are kept without an End-of-RIB (RFC 4724 §4.2).
 pub static STALE_ROUTES_TIME: Leaf = Leaf::affecting_sessions(
@@ -114,8 +108,7 @@ pub static STALE_ROUTES_TIME: Leaf = Leaf::affecting_sessions(
     Kind::number(1, 4_095),
     "How long the routes of a neighbor that is back are kept without its End-of-RIB.",
 )
-.default("360")
-.unit("s");
+.default_with_unit("360", "s");
 
 /// The `graceful-restart` container of BGP (RFC 4724).
 pub static GRACEFUL_RESTART: Branch = Branch::container(
@@ -192,37 +185,37 @@ pub static MAXIMUM_PREFIXES: Leaf = Leaf::affecting_sessions(
 );
 
 /// The percentage of a BGP neighbour's prefix limit at which a warning is logged.
-pub static PREFIXES_WARNING: Leaf = Leaf::affecting_sessions(
+pub static PREFIXES_WARNING: Leaf = Leaf::v16_affecting_sessions(
     "maximum-prefixes-warning",
     Kind::number(1, 100),
     "Logs a warning at this share of maximum-prefixes.",
 )
-.default("75")
-.unit("%")
-.since(ClusterVersion::V16);
+.default_with_unit("75", "%");
 
 /// The delay before reconnecting after the prefix limit ended the session.
-pub static PREFIXES_RESTART: Leaf = Leaf::affecting_sessions("maximum-prefixes-restart", Kind::number(1, 65_535), "Reconnects this long after maximum-prefixes ended the session. Without it, the session stays down until 'clear bgp'.").unit("min").since(ClusterVersion::V16);
+pub static PREFIXES_RESTART: Leaf = Leaf::v16_affecting_sessions("maximum-prefixes-restart", Kind::number(1, 65_535), "Reconnects this long after maximum-prefixes ended the session. Without it, the session stays down until 'clear bgp'.").unit("min");
 
 /// Whether this router advertises itself as the next hop (RFC 4271 §5.1.3).
-pub static NEXT_HOP_SELF: Leaf = Leaf::affecting_sessions("next-hop-self", Kind::Flag, "Advertises this router as the next hop of all routes. The default is true for internal neighbors and false for external ones.").since(ClusterVersion::V16);
+pub static NEXT_HOP_SELF: Leaf = Leaf::v16_affecting_sessions(
+    "next-hop-self",
+    Kind::Flag,
+    "Advertises this router as the next hop of all routes. The default is true for internal neighbors and false for external ones.",
+);
 
 /// Whether to wait for the neighbour to open the connection (RFC 4271 §8.1.1).
-pub static PASSIVE_MODE: Leaf = Leaf::affecting_sessions(
+pub static PASSIVE_MODE: Leaf = Leaf::v16_affecting_sessions(
     "passive-mode",
     Kind::Flag,
     "Waits for the neighbor to connect.",
 )
-.default("false")
-.since(ClusterVersion::V16);
+.default("false");
 
 /// The loopback interface that provides the source address of a BGP session.
-pub static ROUTING_INTERFACE: Leaf = Leaf::affecting_sessions(
+pub static ROUTING_INTERFACE: Leaf = Leaf::v16_affecting_sessions(
     "routing-interface",
     Kind::Name,
     "The interface of the routing instance whose address is used.",
-)
-.since(ClusterVersion::V16);
+);
 
 /// The source address of a BGP session.
 pub static LOCAL_ADDRESS: Branch = Branch::container(
@@ -260,8 +253,7 @@ pub static BFD_INTERVAL: Leaf = Leaf::affecting_sessions(
     Kind::number(50, 60_000),
     "Time between two packets, in both directions.",
 )
-.default("1000")
-.unit("ms");
+.default_with_unit("1000", "ms");
 
 /// The BFD detection time multiplier (RFC 5880 §6.8.4).
 pub static BFD_MULTIPLIER: Leaf = Leaf::affecting_sessions("multiplier", Kind::number(2, 255), "Packets that may be missed in a row. Together they have to outlast a takeover and the start of FRR.").default("8");

@@ -4,12 +4,8 @@ use types::ClusterVersion;
 
 use super::{Branch, ChangeImpact, DESCRIPTION, Item, Kind, Leaf};
 
-const fn v16_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
-    Leaf::new(name, kind, help).since(ClusterVersion::V16)
-}
-
 /// Whether a network-interface runs a DHCP client to get its IPv4 address.
-pub static DHCP_CLIENT: Leaf = v16_leaf(
+pub static DHCP_CLIENT: Leaf = Leaf::v16(
     "dhcp",
     Kind::Choice(|| vec!["disabled", "v4"]),
     "Whether the interface gets its IPv4 address, gateway and resolvers by DHCP.",
@@ -18,7 +14,7 @@ pub static DHCP_CLIENT: Leaf = v16_leaf(
 .disturbs(ChangeImpact::Interface);
 
 /// The DHCP servers to which requests from a network-interface are relayed.
-pub static DHCP_RELAY: Leaf = v16_leaf(
+pub static DHCP_RELAY: Leaf = Leaf::v16(
     "dhcp-relay",
     Kind::Address,
     "A DHCP server to which requests from this interface are relayed.",
@@ -26,7 +22,7 @@ pub static DHCP_RELAY: Leaf = v16_leaf(
 .list();
 
 /// Whether the router answers DNS queries on a network-interface.
-pub static DNS_FORWARDER: Leaf = v16_leaf(
+pub static DNS_FORWARDER: Leaf = Leaf::v16(
     "dns-forwarder",
     Kind::Flag,
     "Whether the router answers DNS queries that arrive on this interface.",
@@ -34,7 +30,7 @@ pub static DNS_FORWARDER: Leaf = v16_leaf(
 .default("false");
 
 /// The addresses of the upstream DNS resolvers.
-pub static DNS_SERVER: Leaf = v16_leaf(
+pub static DNS_SERVER: Leaf = Leaf::v16(
     "server",
     Kind::Address,
     "An upstream resolver; by default those of the interfaces with dhcp v4.",
@@ -50,23 +46,22 @@ pub static DNS: Branch = Branch::container(
 .since(ClusterVersion::V16);
 
 /// The server name in the `sname` field of DHCP replies.
-pub static SERVER_NAME: Leaf = v16_leaf(
+pub static SERVER_NAME: Leaf = Leaf::v16(
     "server-name",
     Kind::DottedName,
     "The server name in DHCP replies.",
 );
 
 /// The duration of a lease from the DHCP server.
-pub static MAX_LEASE_TIME: Leaf = v16_leaf(
+pub static MAX_LEASE_TIME: Leaf = Leaf::v16(
     "max-lease-time",
     Kind::number(10, 31_536_000),
     "The duration of a DHCP lease.",
 )
-.default("86400")
-.unit("s");
+.default_with_unit("86400", "s");
 
 /// The default routers that the DHCP server offers (option 3).
-pub static ROUTERS: Leaf = v16_leaf(
+pub static ROUTERS: Leaf = Leaf::v16(
     "router",
     Kind::Address,
     "A default router for DHCP clients; by default this address.",
@@ -74,7 +69,7 @@ pub static ROUTERS: Leaf = v16_leaf(
 .list();
 
 /// The DNS resolvers that the DHCP server offers (option 6).
-pub static DOMAIN_SERVER: Leaf = v16_leaf(
+pub static DOMAIN_SERVER: Leaf = Leaf::v16(
     "domain-server",
     Kind::Address,
     "A resolver for DHCP clients; by default the DNS forwarder, or else the upstream ones.",
@@ -82,7 +77,7 @@ pub static DOMAIN_SERVER: Leaf = v16_leaf(
 .list();
 
 /// The NTP servers that the DHCP server offers (option 42).
-pub static NTP_SERVER: Leaf = v16_leaf(
+pub static NTP_SERVER: Leaf = Leaf::v16(
     "ntp-server",
     Kind::Address,
     "An NTP server for DHCP clients.",
@@ -90,7 +85,7 @@ pub static NTP_SERVER: Leaf = v16_leaf(
 .list();
 
 /// The SMTP servers that the DHCP server offers (option 69).
-pub static SMTP_SERVER: Leaf = v16_leaf(
+pub static SMTP_SERVER: Leaf = Leaf::v16(
     "smtp-server",
     Kind::Address,
     "An SMTP server for DHCP clients.",
@@ -98,7 +93,7 @@ pub static SMTP_SERVER: Leaf = v16_leaf(
 .list();
 
 /// The POP3 servers that the DHCP server offers (option 70).
-pub static POP_SERVER: Leaf = v16_leaf(
+pub static POP_SERVER: Leaf = Leaf::v16(
     "pop-server",
     Kind::Address,
     "A POP3 server for DHCP clients.",
@@ -115,14 +110,14 @@ pub static ADDRESS_OPTIONS: [(u8, &Leaf); 5] = [
 ];
 
 /// The domain name that the DHCP server offers (option 15).
-pub static DOMAIN_NAME: Leaf = v16_leaf(
+pub static DOMAIN_NAME: Leaf = Leaf::v16(
     "domain-name",
     Kind::DottedName,
     "The domain of DHCP clients; the DNS forwarder resolves their names in it.",
 );
 
 /// The interface MTU that the DHCP server offers (option 26).
-pub static INTERFACE_MTU: Leaf = v16_leaf(
+pub static INTERFACE_MTU: Leaf = Leaf::v16(
     "interface-mtu",
     Kind::number(68, 9_198),
     "The MTU for DHCP clients.",
@@ -130,7 +125,7 @@ pub static INTERFACE_MTU: Leaf = v16_leaf(
 .unit("bytes");
 
 /// Key of a `static-route` entry for DHCP clients: the destination prefix.
-pub static ROUTE_DESTINATION: Leaf = v16_leaf(
+pub static ROUTE_DESTINATION: Leaf = Leaf::v16(
     "destination-address",
     Kind::Prefix,
     "The destination prefix.",
@@ -138,7 +133,7 @@ pub static ROUTE_DESTINATION: Leaf = v16_leaf(
 
 /// The gateway of a static route for DHCP clients.
 pub static ROUTE_GATEWAY: Leaf =
-    v16_leaf("gateway", Kind::Address, "A router on the clients' subnet.").required();
+    Leaf::v16("gateway", Kind::Address, "A router on the clients' subnet.").required();
 
 /// A classless static route that the DHCP server offers (option 121).
 pub static CLIENT_ROUTE: Branch = Branch::list(
@@ -150,14 +145,14 @@ pub static CLIENT_ROUTE: Branch = Branch::list(
 .since(ClusterVersion::V16);
 
 /// Key of a `custom` DHCP option: the option code.
-pub static CUSTOM_OPTION_CODE: Leaf = v16_leaf("code", Kind::number(1, 254), "The option code.");
+pub static CUSTOM_OPTION_CODE: Leaf = Leaf::v16("code", Kind::number(1, 254), "The option code.");
 
 /// The value of a custom DHCP option.
 pub static CUSTOM_OPTION_VALUE: Leaf =
-    v16_leaf("value", Kind::Text, "The value; several form an array.").at_least_one();
+    Leaf::v16("value", Kind::Text, "The value; several form an array.").at_least_one();
 
 /// The encoding of a custom DHCP option's value.
-pub static ENCODED_TYPE: Leaf = v16_leaf(
+pub static ENCODED_TYPE: Leaf = Leaf::v16(
     "encoded-type",
     Kind::Choice(|| {
         vec![
@@ -208,14 +203,14 @@ macro_rules! with_options {
 pub(crate) use with_options;
 
 /// Key of a DHCP `static-assignment` entry: the reserved address.
-pub static ASSIGNED_ADDRESS: Leaf = v16_leaf("address", Kind::Address, "The host's address.");
+pub static ASSIGNED_ADDRESS: Leaf = Leaf::v16("address", Kind::Address, "The host's address.");
 
 /// The MAC address (`chaddr`) that identifies the host of a static DHCP assignment.
 pub static LINK_LAYER_ADDRESS: Leaf =
-    v16_leaf("link-layer-address", Kind::Mac, "The host's MAC address.");
+    Leaf::v16("link-layer-address", Kind::Mac, "The host's MAC address.");
 
 /// The client identifier (option 61) that identifies the host of a static DHCP assignment.
-pub static CLIENT_IDENTIFIER: Leaf = v16_leaf(
+pub static CLIENT_IDENTIFIER: Leaf = Leaf::v16(
     "client-identifier",
     Kind::Text,
     "The host's client identifier, as text or as hexadecimal bytes with colons.",
@@ -235,11 +230,11 @@ pub static STATIC_ASSIGNMENT: Branch = Branch::list(
 .since(ClusterVersion::V16);
 
 /// Key of a DHCP `address-pool` entry: its first address.
-pub static START_ADDRESS: Leaf = v16_leaf("start-address", Kind::Address, "The first address.");
+pub static START_ADDRESS: Leaf = Leaf::v16("start-address", Kind::Address, "The first address.");
 
 /// The last address of a DHCP address pool.
 pub static END_ADDRESS: Leaf =
-    v16_leaf("end-address", Kind::Address, "The last address.").required();
+    Leaf::v16("end-address", Kind::Address, "The last address.").required();
 
 /// A range of addresses that the DHCP server leases.
 pub static ADDRESS_POOL: Branch = Branch::list(

@@ -17,7 +17,7 @@ pub const MAX_HOST_NAMES: usize = 1_000;
 pub const MAX_SET_DEPTH: usize = 8;
 
 impl Keyword for RuleAction {
-    const WORDS: &'static [(&'static str, Self)] = &[
+    const WORDS: &[(&str, Self)] = &[
         ("allow", Self::Allow),
         ("drop", Self::Drop),
         ("reject", Self::Reject),
@@ -25,13 +25,11 @@ impl Keyword for RuleAction {
 }
 
 impl Keyword for RateScope {
-    const WORDS: &'static [(&'static str, Self)] =
-        &[("rule", Self::Rule), ("source", Self::Source)];
+    const WORDS: &[(&str, Self)] = &[("rule", Self::Rule), ("source", Self::Source)];
 }
 
 impl Keyword for AssertionExpectation {
-    const WORDS: &'static [(&'static str, Self)] =
-        &[("never", Self::Never), ("always", Self::Always)];
+    const WORDS: &[(&str, Self)] = &[("never", Self::Never), ("always", Self::Always)];
 }
 
 const fn firewall_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
@@ -71,8 +69,7 @@ pub static REFRESH_INTERVAL: Leaf = Leaf::new(
     Kind::number(5, 604_800),
     "The time between two downloads of the url.",
 )
-.default("3600")
-.unit("s")
+.default_with_unit("3600", "s")
 .since(ClusterVersion::V17);
 
 /// A named set of addresses.

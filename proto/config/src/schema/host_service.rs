@@ -8,7 +8,7 @@ use crate::keyword::{Keyword, keywords};
 use crate::valid::HostServiceType;
 
 impl Keyword for HostServiceType {
-    const WORDS: &'static [(&'static str, Self)] = &[
+    const WORDS: &[(&str, Self)] = &[
         ("ssh", Self::Ssh),
         ("web", Self::Web),
         ("dns", Self::Dns),
@@ -18,18 +18,16 @@ impl Keyword for HostServiceType {
 }
 
 /// Key of a network-interface's `host-service` entry: the service type.
-pub static SERVICE_TYPE: Leaf = Leaf::new(
+pub static SERVICE_TYPE: Leaf = Leaf::v16(
     "service-type",
     Kind::Choice(keywords::<HostServiceType>),
     "The service. web is the API and the web page; custom takes its ports from transport entries.",
-)
-.since(ClusterVersion::V16);
+);
 
 /// Whether a host-service is offered.
 pub static HOST_SERVICE_ENABLED: Leaf =
-    Leaf::affecting_sessions("enabled", Kind::Flag, "Whether the service is offered.")
-        .default("true")
-        .since(ClusterVersion::V16);
+    Leaf::v16_affecting_sessions("enabled", Kind::Flag, "Whether the service is offered.")
+        .default("true");
 
 /// A service of the node's Linux that is offered on all addresses of a network-interface.
 pub static HOST_SERVICE: Branch = Branch::list(
@@ -46,12 +44,11 @@ pub static HOST_SERVICE: Branch = Branch::list(
 .since(ClusterVersion::V16);
 
 /// Key of an address's `host-service` entry: the service type, which may also be the DHCP server.
-pub static ADDRESS_SERVICE_TYPE: Leaf = Leaf::new(
+pub static ADDRESS_SERVICE_TYPE: Leaf = Leaf::v16(
     "service-type",
     Kind::Choice(|| [keywords::<HostServiceType>(), vec![dhcp::DHCP_SERVER]].concat()),
     "A service as for the network-interface, or the DHCP server of this subnet.",
-)
-.since(ClusterVersion::V16);
+);
 
 /// A service of the node's Linux, or a DHCP server, that is offered on one address.
 pub static ADDRESS_HOST_SERVICE: Branch = Branch::list(

@@ -90,8 +90,7 @@ pub static ADVERTISEMENT_INTERVAL: Leaf = Leaf::causing_failover(
     },
     "Time between two advertisements; a silent node is replaced after about three. Same on both nodes.",
 )
-.default("1000")
-.unit("ms");
+.default_with_unit("1000", "ms");
 
 /// Whether a node with a higher VRRP priority takes over from a healthy active node.
 pub static PREEMPT: Leaf = Leaf::causing_failover(
@@ -117,8 +116,7 @@ pub static MAX_GARP_INTERVAL: Leaf = Leaf::causing_failover(
     "Longest time between two announcements of the addresses (gratuitous ARP, unsolicited NA) by the active node: they begin \
      with a burst and become rarer.",
 )
-.default("300")
-.unit("s");
+.default_with_unit("300", "s");
 
 /// Whether the longer uptime decides between two active nodes of equal priority.
 pub static USE_UPTIME_TIEBREAKER: Leaf = Leaf::causing_failover(
@@ -247,15 +245,14 @@ pub static MTU: Leaf = Leaf::affecting_interface(
     Kind::number(1_280, 9_216),
     "Largest IP packet sent without fragmentation.",
 )
-.default("1500")
-.unit("bytes");
+.default_with_unit("1500", "bytes");
 
 /// The upper limit for the TCP MSS option of connections through a network-interface.
-pub static ENFORCED_MSS: Leaf = Leaf::affecting_sessions(
+pub static ENFORCED_MSS: Leaf = Leaf::v16_affecting_sessions(
     "enforced-mss",
     Kind::NumberOr { min: 64, max: 8_960, words: &["disabled", "automatic"] },
     "Upper bound for the MSS option of TCP connections through this interface; automatic derives it from the MTU.",
-).default("disabled").unit("bytes").since(ClusterVersion::V16);
+).default_with_unit("disabled", "bytes");
 
 /// The tenant of traffic received on a network-interface.
 pub static INTERFACE_TENANT: Leaf = Leaf::affecting_sessions(

@@ -114,13 +114,11 @@ impl Kind {
     /// Checks that `text` is a valid value of this type.
     pub fn check(&self, text: &str) -> Result<(), InvalidValue> {
         match *self {
-            Self::Flag => match text {
-                "true" | "false" => Ok(()),
-                _ => Err(InvalidValue::new(
-                    "it is neither true nor false",
-                    "type one of the two",
-                )),
-            },
+            Self::Flag => {
+                let is_flag = matches!(text, "true" | "false");
+                let reason = "it is neither true nor false";
+                require(is_flag, reason, "type one of the two")
+            }
             Self::Number { min, max, step } => check_number(text, min, max, step),
             Self::NumberOr { words, .. } if words.contains(&text) => Ok(()),
             Self::NumberOr { min, max, words } => {
@@ -160,12 +158,11 @@ impl Kind {
             Self::Metric => management::check_metric(text),
             Self::Text => management::check_text(text),
             Self::Pattern => management::check_pattern(text),
-            Self::Percentage => text::parse_percentage(text).map(drop).ok_or_else(|| {
-                InvalidValue::new(
-                    "it is not a percentage",
-                    "type a number from 0 to 100, such as 0.5",
-                )
-            }),
+            Self::Percentage => require(
+                text::parse_percentage(text).is_some(),
+                "it is not a percentage",
+                "type a number from 0 to 100, such as 0.5",
+            ),
         }
     }
 
@@ -209,29 +206,31 @@ impl Kind {
     }
 }
 
+/// Fails with `reason` and the suggested fix `next_step` unless `is_valid`.
+fn require(is_valid: bool, reason: &str, next_step: &str) -> Result<(), InvalidValue> {
+    if is_valid {
+        return Ok(());
+    }
+    Err(InvalidValue::new(reason, next_step))
+}
+
 /// Checks a URL path. The limit of 255 characters keeps an HTTP request within the minimum TCP segment size.
 fn check_path(text: &str) -> Result<(), InvalidValue> {
     let is_plain = text.bytes().all(|byte| byte.is_ascii_graphic());
-    if text.starts_with('/') && text.len() <= 255 && is_plain {
-        return Ok(());
-    }
-    Err(InvalidValue::new(
-        "it is not the path of a URL",
-        "type one such as /health: up to 255 characters of ASCII, with %20 for a space",
-    ))
+    let is_valid = text.starts_with('/') && text.len() <= 255 && is_plain;
+    let reason = "it is not the path of a URL";
+    let next_step = "type one such as /health: up to 255 characters of ASCII, with %20 for a space";
+    require(is_valid, reason, next_step)
 }
 
 /// Checks a password. The kernel accepts up to 80 bytes; FRR's command line has no quoting and treats `?` and `|`
 /// specially.
 fn check_password(text: &str) -> Result<(), InvalidValue> {
     let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"?|".contains(&byte);
-    if (1..=80).contains(&text.len()) && text.bytes().all(is_plain) {
-        return Ok(());
-    }
-    Err(InvalidValue::new(
-        "it cannot be a password",
-        "type up to 80 characters of ASCII, without space, '?' and '|'",
-    ))
+    let is_valid = (1..=80).contains(&text.len()) && text.bytes().all(is_plain);
+    let reason = "it cannot be a password";
+    let next_step = "type up to 80 characters of ASCII, without space, '?' and '|'";
+    require(is_valid, reason, next_step)
 }
 
 fn check_number(text: &str, min: u64, max: u64, step: u64) -> Result<(), InvalidValue> {
@@ -274,13 +273,9 @@ fn check_name(text: &str, extra: &str) -> Result<(), InvalidValue> {
         let reason = format!("{bad:?} is not allowed in a name");
         return Err(InvalidValue::new(reason, next_step));
     }
-    if text.split('.').any(str::is_empty) {
-        return Err(InvalidValue::new(
-            "each level between dots needs a name",
-            "type levels such as staff.corp",
-        ));
-    }
-    Ok(())
+    let has_levels = !text.split('.').any(str::is_empty);
+    let reason = "each level between dots needs a name";
+    require(has_levels, reason, "type levels such as staff.corp")
 }
 
 fn check_device(text: &str) -> Result<(), InvalidValue> {
@@ -288,14 +283,9 @@ fn check_device(text: &str) -> Result<(), InvalidValue> {
     let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'/' && byte != b':';
     let good =
         (1..=15).contains(&text.len()) && text.bytes().all(is_plain) && text != "." && text != "..";
-    if good {
-        Ok(())
-    } else {
-        Err(InvalidValue::new(
-            "Linux cannot have a network device of this name",
-            "type a name of 1 to 15 characters as `ip link` shows it",
-        ))
-    }
+    let reason = "Linux cannot have a network device of this name";
+    let next_step = "type a name of 1 to 15 characters as `ip link` shows it";
+    require(good, reason, next_step)
 }
 
 fn check_prefix(text: &str) -> Result<(), InvalidValue> {
@@ -306,22 +296,16 @@ fn check_prefix(text: &str) -> Result<(), InvalidValue> {
         ));
     };
     if prefix == prefix.trunc() {
-        Ok(())
-    } else {
-        Err(InvalidValue::new(
-            "its host bits are not zero",
-            format!("did you mean {}?", prefix.trunc()),
-        ))
+        return Ok(());
     }
+    let next_step = format!("did you mean {}?", prefix.trunc());
+    Err(InvalidValue::new("its host bits are not zero", next_step))
 }
 
 fn check_address(text: &str) -> Result<(), InvalidValue> {
-    text.parse::<IpAddr>().map(drop).map_err(|_| {
-        InvalidValue::new(
-            "it is not an IP address",
-            "type one such as 192.0.2.1 or 2001:db8::1",
-        )
-    })
+    let is_address = text.parse::<IpAddr>().is_ok();
+    let next_step = "type one such as 192.0.2.1 or 2001:db8::1";
+    require(is_address, "it is not an IP address", next_step)
 }
 
 fn check_mac(text: &str) -> Result<(), InvalidValue> {

@@ -7,10 +7,6 @@ use super::router::HOP_INTERFACE;
 use super::routing::HOP_INTERFACE_NODE;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 
-const fn multicast_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
-    Leaf::affecting_sessions(name, kind, help).since(ClusterVersion::V16)
-}
-
 /// An access rule for senders to a service's multicast groups.
 pub static SENDER_POLICY: Branch = Branch::list(
     "multicast-sender-policy",
@@ -21,7 +17,7 @@ pub static SENDER_POLICY: Branch = Branch::list(
 .since(ClusterVersion::V16);
 
 /// The IGMP version: 2 (RFC 2236) or 3 (RFC 3376).
-pub static IGMP_VERSION: Leaf = multicast_leaf(
+pub static IGMP_VERSION: Leaf = Leaf::v16_affecting_sessions(
     "version",
     Kind::number(2, 3),
     "The IGMP version to send. Source-specific joins need 3.",
@@ -29,7 +25,7 @@ pub static IGMP_VERSION: Leaf = multicast_leaf(
 .default("3");
 
 /// The MLD version: 1 (RFC 2710) or 2 (RFC 3810).
-pub static MLD_VERSION: Leaf = multicast_leaf(
+pub static MLD_VERSION: Leaf = Leaf::v16_affecting_sessions(
     "version",
     Kind::number(1, 2),
     "The MLD version to send. Source-specific joins need 2.",
@@ -37,7 +33,7 @@ pub static MLD_VERSION: Leaf = multicast_leaf(
 .default("2");
 
 /// Whether this is the upstream interface of the IGMP or MLD proxy (RFC 4605).
-pub static UPSTREAM: Leaf = multicast_leaf(
+pub static UPSTREAM: Leaf = Leaf::v16_affecting_sessions(
     "upstream",
     Kind::Flag,
     "Join the other interfaces' groups here as a proxy, instead of querying.",
@@ -45,13 +41,12 @@ pub static UPSTREAM: Leaf = multicast_leaf(
 .default("false");
 
 /// The interval between general queries (RFC 3376 §8.2).
-pub static QUERY_INTERVAL: Leaf = multicast_leaf(
+pub static QUERY_INTERVAL: Leaf = Leaf::v16_affecting_sessions(
     "query-interval",
     Kind::number(2, 3_600),
     "Time between general queries.",
 )
-.default("125")
-.unit("s");
+.default_with_unit("125", "s");
 
 /// An `interface` entry of `igmp`: a network-interface on which IGMP runs.
 pub static IGMP_INTERFACE: Branch = Branch::list(
@@ -98,7 +93,7 @@ pub static MLD: Branch = Branch::container(
 .since(ClusterVersion::V16);
 
 /// Whether the interface routes multicast without exchanging PIM messages.
-pub static PASSIVE: Leaf = multicast_leaf(
+pub static PASSIVE: Leaf = Leaf::v16_affecting_sessions(
     "passive",
     Kind::Flag,
     "Route multicast here without sending or accepting PIM messages.",
@@ -106,16 +101,15 @@ pub static PASSIVE: Leaf = multicast_leaf(
 .default("false");
 
 /// The interval between PIM hellos (RFC 7761 §4.11).
-pub static HELLO_INTERVAL: Leaf = multicast_leaf(
+pub static HELLO_INTERVAL: Leaf = Leaf::v16_affecting_sessions(
     "hello-interval",
     Kind::number(1, 180),
     "Time between hellos. Neighbors wait 3.5 times as long.",
 )
-.default("30")
-.unit("s");
+.default_with_unit("30", "s");
 
 /// The priority in the PIM designated router election (RFC 7761 §4.3.2).
-pub static DR_PRIORITY: Leaf = multicast_leaf(
+pub static DR_PRIORITY: Leaf = Leaf::v16_affecting_sessions(
     "dr-priority",
     Kind::number(1, 4_294_967_295),
     "Priority in the designated router election; the highest wins.",
@@ -138,10 +132,10 @@ pub static PIM_INTERFACE: Branch = Branch::list(
 
 /// Key of an `rp` or `ssm-range` entry: a prefix of multicast groups.
 pub static GROUP_RANGE: Leaf =
-    multicast_leaf("group-range", Kind::Prefix, "A prefix within 224.0.0.0/4.");
+    Leaf::v16_affecting_sessions("group-range", Kind::Prefix, "A prefix within 224.0.0.0/4.");
 
 /// The address of a rendezvous point.
-pub static RP_ADDRESS: Leaf = multicast_leaf(
+pub static RP_ADDRESS: Leaf = Leaf::v16_affecting_sessions(
     "address",
     Kind::Address,
     "The IPv4 address of the rendezvous point.",
@@ -167,13 +161,12 @@ pub static SSM_RANGE: Branch = Branch::list(
 .since(ClusterVersion::V16);
 
 /// How long stale multicast routes are kept after a takeover or a restart of pimd.
-pub static RESTART_TIME: Leaf = multicast_leaf(
+pub static RESTART_TIME: Leaf = Leaf::v16_affecting_sessions(
     "restart-time",
     Kind::number(0, 1_800),
     "Maximum time that multicast routes are held after a takeover or a restart of pimd.",
 )
-.default("120")
-.unit("s");
+.default_with_unit("120", "s");
 
 /// The `pim` container: PIM-SM and SSM for IPv4.
 pub static PIM: Branch = Branch::container(

@@ -8,39 +8,35 @@ use crate::keyword::{Keyword, keywords};
 use crate::valid::PoolType;
 
 impl Keyword for PoolType {
-    const WORDS: &'static [(&'static str, Self)] =
-        &[("static", Self::Static), ("dynamic", Self::Dynamic)];
-}
-
-const fn nat_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
-    Leaf::affecting_sessions(name, kind, help).since(ClusterVersion::V16)
+    const WORDS: &[(&str, Self)] = &[("static", Self::Static), ("dynamic", Self::Dynamic)];
 }
 
 /// The interface whose addresses a port forward uses.
-pub static INTERFACE_ADDRESS: Leaf = nat_leaf("interface-address", Kind::Reference("network-interface"), "For a port forward: the current addresses of this network-interface, including a DHCP lease; repeat the line for several.").list();
+pub static INTERFACE_ADDRESS: Leaf = Leaf::v16_affecting_sessions("interface-address", Kind::Reference("network-interface"), "For a port forward: the current addresses of this network-interface, including a DHCP lease; repeat the line for several.").list();
 
 /// The address to which a port forward translates the destination.
-pub static NAT_TARGET: Leaf = nat_leaf(
+pub static NAT_TARGET: Leaf = Leaf::v16_affecting_sessions(
     "nat-target",
     Kind::Address,
     "Translate the destination to this address. Without a next-hop, the FIB provides the route to it.",
 );
 
 /// The port to which a port forward translates the destination port.
-pub static PORT_TARGET: Leaf = nat_leaf(
+pub static PORT_TARGET: Leaf = Leaf::v16_affecting_sessions(
     "port-target",
     Kind::number(1, 65_535),
     "Translate every destination port of the service to this one; needs nat-target.",
 );
 
 /// Key of a NAT pool's `address-pool` entry: a prefix of source addresses.
-pub static POOL_PREFIX: Leaf = nat_leaf("address", Kind::Prefix, "The source addresses.");
+pub static POOL_PREFIX: Leaf =
+    Leaf::v16_affecting_sessions("address", Kind::Prefix, "The source addresses.");
 
 /// Whether a NAT pool entry keeps source ports (`static`) or allocates them (`dynamic`).
-pub static POOL_TYPE: Leaf = nat_leaf("pool-type", Kind::Choice(keywords::<PoolType>), "Keep the source port unless it is taken (static), or allocate ports as source-nat does (dynamic).").default("static");
+pub static POOL_TYPE: Leaf = Leaf::v16_affecting_sessions("pool-type", Kind::Choice(keywords::<PoolType>), "Keep the source port unless it is taken (static), or allocate ports as source-nat does (dynamic).").default("static");
 
 /// The tenants whose sessions use a NAT pool entry.
-pub static POOL_TENANT: Leaf = nat_leaf(
+pub static POOL_TENANT: Leaf = Leaf::v16_affecting_sessions(
     "tenant-name",
     Kind::DottedName,
     "A tenant that uses this entry, with its children; if omitted, all that no entry names.",
@@ -70,24 +66,25 @@ pub static NAT_POOL: Branch = Branch::list(
 .since(ClusterVersion::V16);
 
 /// The source NAT pool for sessions that leave by a network-interface.
-pub static EGRESS_POOL: Leaf = nat_leaf(
+pub static EGRESS_POOL: Leaf = Leaf::v16_affecting_sessions(
     "egress-source-nat-pool",
     Kind::Reference("nat-pool"),
     "Sessions that leave here get an address of this pool; an alternative to source-nat.",
 );
 
 /// The source NAT pool for sessions that leave by a next-hop.
-pub static HOP_POOL: Leaf = nat_leaf(
+pub static HOP_POOL: Leaf = Leaf::v16_affecting_sessions(
     "source-nat-pool",
     Kind::Reference("nat-pool"),
     "Sessions get an address of this pool, in place of the interface's source NAT.",
 );
 
 /// Key of a 1:1 NAT mapping: the prefix of the internal hosts.
-pub static LOCAL_IP: Leaf = nat_leaf("local-ip", Kind::Prefix, "The hosts behind this interface.");
+pub static LOCAL_IP: Leaf =
+    Leaf::v16_affecting_sessions("local-ip", Kind::Prefix, "The hosts behind this interface.");
 
 /// The public prefix of a 1:1 NAT mapping.
-pub static REMOTE_IP: Leaf = nat_leaf(
+pub static REMOTE_IP: Leaf = Leaf::v16_affecting_sessions(
     "remote-ip",
     Kind::Prefix,
     "Their public addresses: a prefix of the same length.",
@@ -95,7 +92,7 @@ pub static REMOTE_IP: Leaf = nat_leaf(
 .required();
 
 /// The egress interface on which a 1:1 NAT mapping translates source addresses.
-pub static MAPPING_EGRESS: Leaf = nat_leaf(
+pub static MAPPING_EGRESS: Leaf = Leaf::v16_affecting_sessions(
     "egress-interface",
     Kind::Reference("network-interface"),
     "Translate only sessions that leave by this interface; if omitted, the one whose subnet holds remote-ip, or else any.",

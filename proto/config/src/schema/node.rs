@@ -39,6 +39,13 @@ pub static SESSION_PROCESSOR_COUNT: Leaf = Leaf::new(
     "Number of session processors in manual mode, fewer than cores. Same on both nodes.",
 );
 
+/// The session processor settings, which must be equal on both nodes.
+pub(crate) static PROCESSOR_SETTINGS: [&Leaf; 3] = [
+    &SESSION_SETUP_SCALING,
+    &SESSION_PROCESSOR_MODE,
+    &SESSION_PROCESSOR_COUNT,
+];
+
 /// The node whose shared interfaces this node copies.
 pub static MIRROR: Leaf = Leaf::affecting_interface(
     "mirror",

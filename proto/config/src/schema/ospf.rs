@@ -44,8 +44,7 @@ pub static HELLO_INTERVAL: Leaf = Leaf::affecting_sessions(
     Kind::number(1, 65_535),
     "Time between two hellos; the same for all routers on the link.",
 )
-.default("10")
-.unit("s");
+.default_with_unit("10", "s");
 
 /// The time without a hello after which an OSPF neighbour is down (RFC 2328 §9).
 pub static DEAD_INTERVAL: Leaf = Leaf::affecting_sessions(
@@ -53,8 +52,7 @@ pub static DEAD_INTERVAL: Leaf = Leaf::affecting_sessions(
     Kind::number(2, 65_535),
     "A neighbor is declared down after this time without a hello; the same for all routers on the link.",
 )
-.default("40")
-.unit("s");
+.default_with_unit("40", "s");
 
 /// The priority in the OSPF designated router election (RFC 2328 §9).
 pub static PRIORITY: Leaf = Leaf::affecting_sessions(
@@ -81,29 +79,26 @@ pub static PASSIVE: Leaf = Leaf::affecting_sessions(
 .default("false");
 
 /// The OSPFv2 authentication type (RFC 2328 appendix D).
-pub static AUTHENTICATION_TYPE: Leaf = Leaf::affecting_sessions("authentication-type", Kind::Choice(keywords::<OspfAuthenticationType>), "Authenticates OSPFv2 packets with a clear-text password (simple) or a message-digest-key (md5).").default("none").since(ClusterVersion::V16);
+pub static AUTHENTICATION_TYPE: Leaf = Leaf::v16_affecting_sessions("authentication-type", Kind::Choice(keywords::<OspfAuthenticationType>), "Authenticates OSPFv2 packets with a clear-text password (simple) or a message-digest-key (md5).").default("none");
 
 /// The password for OSPF simple authentication (RFC 2328 §D.2).
-pub static PASSWORD: Leaf = Leaf::affecting_sessions(
+pub static PASSWORD: Leaf = Leaf::v16_affecting_sessions(
     "auth-password",
     Kind::Password,
     "The password of simple authentication, up to 8 characters.",
-)
-.since(ClusterVersion::V16);
+);
 
 /// The ID of an OSPF MD5 key (RFC 2328 §D.3).
-pub static KEY_ID: Leaf = Leaf::affecting_sessions(
+pub static KEY_ID: Leaf = Leaf::v16_affecting_sessions(
     "id",
     Kind::number(1, 255),
     "The key ID; the same on all routers on the link.",
-)
-.since(ClusterVersion::V16);
+);
 
 /// The secret of an OSPF MD5 key (RFC 2328 §D.3).
 pub static KEY_VALUE: Leaf =
-    Leaf::affecting_sessions("secret", Kind::Password, "The secret, up to 16 characters.")
-        .required()
-        .since(ClusterVersion::V16);
+    Leaf::v16_affecting_sessions("secret", Kind::Password, "The secret, up to 16 characters.")
+        .required();
 
 /// An MD5 key for OSPF authentication on an interface.
 pub static MESSAGE_DIGEST_KEY: Branch = Branch::list(
@@ -115,17 +110,15 @@ pub static MESSAGE_DIGEST_KEY: Branch = Branch::list(
 .since(ClusterVersion::V16);
 
 /// The OSPF graceful restart mode (RFC 3623 §B).
-pub static RESTART_MODE: Leaf = Leaf::affecting_sessions("mode", Kind::Choice(keywords::<RestartMode>), "Whether this router helps restarting neighbors (helper), and also asks them to keep its routes during a takeover (enabled).").default("helper").since(ClusterVersion::V16);
+pub static RESTART_MODE: Leaf = Leaf::v16_affecting_sessions("mode", Kind::Choice(keywords::<RestartMode>), "Whether this router helps restarting neighbors (helper), and also asks them to keep its routes during a takeover (enabled).").default("helper");
 
 /// The grace period requested from OSPF neighbours (RFC 3623 §B.1).
-pub static RESTART_TIME: Leaf = Leaf::affecting_sessions(
+pub static RESTART_TIME: Leaf = Leaf::v16_affecting_sessions(
     "restart-time",
     Kind::number(10, 1_800),
     "The grace period that neighbors are asked for.",
 )
-.default("100")
-.unit("s")
-.since(ClusterVersion::V16);
+.default_with_unit("100", "s");
 
 /// The `graceful-restart` container of OSPF (RFC 3623, RFC 5187).
 pub static GRACEFUL_RESTART: Branch = Branch::container(
@@ -136,12 +129,11 @@ pub static GRACEFUL_RESTART: Branch = Branch::container(
 .since(ClusterVersion::V16);
 
 /// The policy that selects which OSPF routes are installed in the FIB.
-pub static INBOUND_POLICY: Leaf = Leaf::affecting_sessions(
+pub static INBOUND_POLICY: Leaf = Leaf::v16_affecting_sessions(
     "inbound-policy",
     Kind::Reference("policy"),
     "Selects the OSPF routes that this router installs. All LSAs are still flooded.",
-)
-.since(ClusterVersion::V16);
+);
 
 /// An interface in an OSPF area.
 pub static INTERFACE: Branch = Branch::list(

@@ -1,7 +1,5 @@
 //! Schema of secure vector routing: peers, security and path selection.
 
-use types::ClusterVersion;
-
 use super::authority::NAME;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::{HmacMode, RecoveryMode, Topology, keywords};
@@ -68,12 +66,15 @@ pub static SECURITY: Branch = Branch::list(
 );
 
 /// The security policy whose keys encrypt a service's payload between peer routers.
-pub static SERVICE_SECURITY: Leaf = Leaf::affecting_sessions("security", Kind::Reference("security"),
-"Encrypts the service between peers (AES-256-GCM) with this policy's keys. Set it on both routers; adding or removing it ends the service's peer sessions.").since(ClusterVersion::V16);
+pub static SERVICE_SECURITY: Leaf = Leaf::v16_affecting_sessions(
+    "security",
+    Kind::Reference("security"),
+    "Encrypts the service between peers (AES-256-GCM) with this policy's keys. Set it on both routers; adding or removing it ends the service's peer sessions.",
+);
 
 /// The interval between keepalives of encrypted peer sessions, and of UDP peer sessions behind a NAT.
-pub static NAT_KEEPALIVE: Leaf = Leaf::new("nat-keepalive-interval", Kind::number(0, 3_600),
-"Seconds between the keepalives of each encrypted session, and of each UDP session behind a NAT; 0 sends none.").default("20").since(ClusterVersion::V16);
+pub static NAT_KEEPALIVE: Leaf = Leaf::v16("nat-keepalive-interval", Kind::number(0, 3_600),
+"Seconds between the keepalives of each encrypted session, and of each UDP session behind a NAT; 0 sends none.").default("20");
 
 /// When a router requests the metadata of an unknown session from its peer.
 pub static RECOVERY_MODE: Leaf = Leaf::new(
@@ -90,8 +91,7 @@ pub static INACTIVITY_TIMEOUT: Leaf = Leaf::new(
     Kind::number(1, 30),
     "For inactivity-based: after so long without a packet of a session from the peer, the next one to it carries a health check.",
 )
-.default("5")
-.unit("s");
+.default_with_unit("5", "s");
 
 /// How a router recovers lost sessions from its peers.
 pub static SESSION_RECOVERY: Branch = Branch::container(
@@ -123,8 +123,7 @@ pub static MAX_LATENCY: Leaf = Leaf::affecting_sessions(
     Kind::number(0, 60_000),
     "Maximum latency of a peer path, measured as half the round-trip time.",
 )
-.default("250")
-.unit("ms");
+.default_with_unit("250", "ms");
 
 /// The maximum jitter of a peer path.
 pub static MAX_JITTER: Leaf = Leaf::affecting_sessions(
@@ -132,8 +131,7 @@ pub static MAX_JITTER: Leaf = Leaf::affecting_sessions(
     Kind::number(0, 60_000),
     "Maximum variation between round-trip times of a peer path.",
 )
-.default("100")
-.unit("ms");
+.default_with_unit("100", "ms");
 
 /// The maximum packet loss of a peer path.
 pub static MAX_LOSS: Leaf = Leaf::affecting_sessions(
@@ -141,8 +139,7 @@ pub static MAX_LOSS: Leaf = Leaf::affecting_sessions(
     Kind::Percentage,
     "Maximum loss of a peer path over its last ten link tests.",
 )
-.default("0.5")
-.unit("%");
+.default_with_unit("0.5", "%");
 
 /// Whether a peer path that exceeds the quality limits is used as a last resort.
 pub static BEST_EFFORT: Leaf = Leaf::affecting_sessions(
@@ -222,8 +219,7 @@ pub static PATH_TX_INTERVAL: Leaf = Leaf::new(
     Kind::number(50, 600_000),
     "Desired interval between BFD packets sent to the peer.",
 )
-.default("1000")
-.unit("ms");
+.default_with_unit("1000", "ms");
 
 /// The minimum BFD receive interval on a peer path.
 pub static PATH_RX_INTERVAL: Leaf = Leaf::new(
@@ -231,8 +227,7 @@ pub static PATH_RX_INTERVAL: Leaf = Leaf::new(
     Kind::number(50, 600_000),
     "Minimum interval between BFD packets received from the peer.",
 )
-.default("1000")
-.unit("ms");
+.default_with_unit("1000", "ms");
 
 /// The BFD detection time multiplier on a peer path.
 pub static PATH_MULTIPLIER: Leaf = Leaf::new(
@@ -248,8 +243,7 @@ pub static LINK_TEST_INTERVAL: Leaf = Leaf::new(
     Kind::number(1, 86_400),
     "Time between two measurements of latency, jitter and loss.",
 )
-.default("10")
-.unit("s");
+.default_with_unit("10", "s");
 
 /// The number of probes in one measurement of a peer path.
 pub static LINK_TEST_LENGTH: Leaf = Leaf::new(
@@ -265,8 +259,7 @@ pub static HOLD_DOWN_TIME: Leaf = Leaf::new(
     Kind::number(1, 300),
     "Time during which a recovered path is used only as a last resort.",
 )
-.default("5")
-.unit("s");
+.default_with_unit("5", "s");
 
 /// The BFD and link test settings of a peer path.
 pub static PATH_BFD: Branch = Branch::container(
@@ -297,7 +290,7 @@ pub static COST: Leaf = Leaf::affecting_sessions(
 )
 .default("0");
 
-/// The first port of the waypoint port range.
+/// The first port of the range that sessions between peer routers use.
 pub static FIRST_WAYPOINT_PORT: Leaf = Leaf::affecting_sessions(
     "start-port",
     Kind::number(1_025, 65_024),
@@ -305,7 +298,7 @@ pub static FIRST_WAYPOINT_PORT: Leaf = Leaf::affecting_sessions(
 )
 .default("16384");
 
-/// The last port of the waypoint port range.
+/// The last port of the range that sessions between peer routers use.
 pub static LAST_WAYPOINT_PORT: Leaf = Leaf::affecting_sessions(
     "end-port",
     Kind::number(1_536, 65_535),
@@ -331,7 +324,7 @@ pub static MAX_WAYPOINTS: Leaf = Leaf::affecting_sessions(
 )
 .default("50000");
 
-/// Key of an `adjacency` entry: the peer's waypoint address.
+/// Key of an `adjacency` entry: the peer router's waypoint (its address on the path).
 pub static ADJACENCY_ADDRESS: Leaf = Leaf::affecting_sessions(
     "ip-address",
     Kind::Address,

@@ -1,7 +1,5 @@
 //! `authority router routing policy`: route filters and attributes.
 
-use types::ClusterVersion;
-
 use super::authority::NAME;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::keywords;
@@ -63,19 +61,18 @@ pub static PREPEND: Leaf = Leaf::affecting_sessions(
 );
 
 /// BGP communities (RFC 1997) of which a route must have one to match.
-pub static MATCH_COMMUNITY: Leaf = Leaf::affecting_sessions("match-community", Kind::Text, "Matches only routes with one of these communities: AS:NUMBER, no-export, no-advertise, local-AS, blackhole or graceful-shutdown.").list().since(ClusterVersion::V16);
+pub static MATCH_COMMUNITY: Leaf = Leaf::v16_affecting_sessions("match-community", Kind::Text, "Matches only routes with one of these communities: AS:NUMBER, no-export, no-advertise, local-AS, blackhole or graceful-shutdown.").list();
 
 /// Regular expressions of which a route's BGP `AS_PATH` must match one.
-pub static MATCH_AS_PATH: Leaf = Leaf::affecting_sessions("match-as-path", Kind::Pattern, "Matches only routes whose AS path matches one of these expressions. An underscore matches the boundary of an AS number.").list().since(ClusterVersion::V16);
+pub static MATCH_AS_PATH: Leaf = Leaf::v16_affecting_sessions("match-as-path", Kind::Pattern, "Matches only routes whose AS path matches one of these expressions. An underscore matches the boundary of an AS number.").list();
 
 /// BGP communities (RFC 1997) to add to a route.
-pub static ADD_COMMUNITY: Leaf = Leaf::affecting_sessions(
+pub static ADD_COMMUNITY: Leaf = Leaf::v16_affecting_sessions(
     "community",
     Kind::Text,
     "Communities that are added to those of the route.",
 )
-.list()
-.since(ClusterVersion::V16);
+.list();
 
 /// The BGP attributes that a policy statement sets.
 pub static SET_ATTRIBUTES: Branch = Branch::container(

@@ -99,8 +99,7 @@ pub static DESIRED_TX_INTERVAL: Leaf = Leaf::causing_failover(
     Kind::number(10, 5_000),
     "Desired interval between BFD packets sent to the neighbour.",
 )
-.default("100")
-.unit("ms");
+.default_with_unit("100", "ms");
 
 /// The minimum BFD receive interval.
 pub static REQUIRED_MIN_RX_INTERVAL: Leaf = Leaf::causing_failover(
@@ -108,8 +107,7 @@ pub static REQUIRED_MIN_RX_INTERVAL: Leaf = Leaf::causing_failover(
     Kind::number(10, 5_000),
     "Minimum interval between BFD packets received from the neighbour.",
 )
-.default("100")
-.unit("ms");
+.default_with_unit("100", "ms");
 
 /// The BFD detection time multiplier.
 pub static MULTIPLIER: Leaf = Leaf::causing_failover(
@@ -169,8 +167,7 @@ pub static HOLD_TIME: Leaf = Leaf::causing_failover(
     Kind::number(0, 86_400),
     "How long it must have been ready: sessions, configuration, interfaces, tracked neighbours.",
 )
-.default("60")
-.unit("s");
+.default_with_unit("60", "s");
 
 /// The hour (UTC) at which the daily revert window opens.
 pub static WINDOW_START: Leaf = Leaf::causing_failover(
@@ -186,8 +183,7 @@ pub static WINDOW_HOURS: Leaf = Leaf::causing_failover(
     Kind::number(1, 24),
     "How many hours the window is open, for at-window.",
 )
-.default("2")
-.unit("h");
+.default_with_unit("2", "h");
 
 /// Settings for returning the active role to the higher-priority node after a takeover.
 pub static REVERT: Branch = Branch::container(
@@ -201,7 +197,7 @@ pub static REVERT: Branch = Branch::container(
     "Whether and when the node with the higher priority gets the role back after a takeover.",
 );
 
-/// The number of days without a takeover after which a failover drill is recommended.
+/// The number of days without a takeover after which a drill (a test failover) is recommended.
 pub static DRILL_INTERVAL: Leaf = Leaf::new(
     "drill-interval",
     Kind::number(1, 365),

@@ -7,19 +7,15 @@ use crate::keyword::{Keyword, keywords};
 use crate::valid::RouterPreference;
 
 impl Keyword for RouterPreference {
-    const WORDS: &'static [(&'static str, Self)] = &[
+    const WORDS: &[(&str, Self)] = &[
         ("low", Self::Low),
         ("medium", Self::Medium),
         ("high", Self::High),
     ];
 }
 
-const fn v16_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
-    Leaf::new(name, kind, help).since(ClusterVersion::V16)
-}
-
 /// Whether the active node sends IPv6 router advertisements on a network-interface.
-pub static ROUTER_ADVERTISEMENT: Leaf = v16_leaf(
+pub static ROUTER_ADVERTISEMENT: Leaf = Leaf::v16(
     "router-advertisement",
     Kind::Flag,
     "Whether the active node advertises a default route and the interface's IPv6 prefixes.",
@@ -27,16 +23,15 @@ pub static ROUTER_ADVERTISEMENT: Leaf = v16_leaf(
 .default("false");
 
 /// The longest time between two unsolicited router advertisements.
-pub static RA_MAX_INTERVAL: Leaf = v16_leaf(
+pub static RA_MAX_INTERVAL: Leaf = Leaf::v16(
     "max-interval",
     Kind::number(4, 1_800),
     "The longest time between two unsolicited advertisements.",
 )
-.default("600")
-.unit("s");
+.default_with_unit("600", "s");
 
 /// The router lifetime in router advertisements: how long hosts keep the default route.
-pub static RA_ROUTER_LIFETIME: Leaf = v16_leaf(
+pub static RA_ROUTER_LIFETIME: Leaf = Leaf::v16(
     "router-lifetime",
     Kind::number(0, 9_000),
     "How long hosts keep the default route; 0 offers none. By default three times max-interval.",
@@ -44,25 +39,23 @@ pub static RA_ROUTER_LIFETIME: Leaf = v16_leaf(
 .unit("s");
 
 /// The valid lifetime of advertised IPv6 prefixes: how long hosts keep their addresses.
-pub static RA_VALID_LIFETIME: Leaf = v16_leaf(
+pub static RA_VALID_LIFETIME: Leaf = Leaf::v16(
     "valid-lifetime",
     Kind::number(4, 4_294_967_295),
     "How long hosts keep their addresses.",
 )
-.default("86400")
-.unit("s");
+.default_with_unit("86400", "s");
 
 /// The preferred lifetime of advertised IPv6 prefixes: how long hosts use their addresses for new connections.
-pub static RA_PREFERRED_LIFETIME: Leaf = v16_leaf(
+pub static RA_PREFERRED_LIFETIME: Leaf = Leaf::v16(
     "preferred-lifetime",
     Kind::number(0, 4_294_967_295),
     "How long hosts use their addresses for new connections.",
 )
-.default("14400")
-.unit("s");
+.default_with_unit("14400", "s");
 
 /// The default router preference in router advertisements (RFC 4191).
-pub static RA_PREFERENCE: Leaf = v16_leaf(
+pub static RA_PREFERENCE: Leaf = Leaf::v16(
     "preference",
     Kind::Choice(keywords::<RouterPreference>),
     "The preference among default routers (RFC 4191).",
@@ -70,7 +63,7 @@ pub static RA_PREFERENCE: Leaf = v16_leaf(
 .default("medium");
 
 /// The M flag of router advertisements, which indicates that DHCP assigns IPv6 addresses.
-pub static RA_MANAGED: Leaf = v16_leaf(
+pub static RA_MANAGED: Leaf = Leaf::v16(
     "managed",
     Kind::Flag,
     "The M flag: a DHCP server on the link assigns IPv6 addresses.",
@@ -78,7 +71,7 @@ pub static RA_MANAGED: Leaf = v16_leaf(
 .default("false");
 
 /// The O flag of router advertisements, which indicates that DHCP provides other IPv6 settings.
-pub static RA_OTHER_CONFIG: Leaf = v16_leaf(
+pub static RA_OTHER_CONFIG: Leaf = Leaf::v16(
     "other-config",
     Kind::Flag,
     "The O flag: a DHCP server on the link has other IPv6 settings.",
@@ -86,7 +79,7 @@ pub static RA_OTHER_CONFIG: Leaf = v16_leaf(
 .default("false");
 
 /// The DNS resolvers in router advertisements (RFC 8106).
-pub static RA_DNS_SERVER: Leaf = v16_leaf(
+pub static RA_DNS_SERVER: Leaf = Leaf::v16(
     "dns-server",
     Kind::Address,
     "The IPv6 address of a DNS resolver (RFC 8106); repeat the line for up to four.",
@@ -94,7 +87,7 @@ pub static RA_DNS_SERVER: Leaf = v16_leaf(
 .list();
 
 /// The DNS search domains in router advertisements (RFC 8106).
-pub static RA_SEARCH_DOMAIN: Leaf = v16_leaf(
+pub static RA_SEARCH_DOMAIN: Leaf = Leaf::v16(
     "dns-search-domain",
     Kind::DottedName,
     "A DNS search domain; repeat the line for up to four.",

@@ -100,13 +100,12 @@ pub static REDISTRIBUTE_SOURCE: Leaf = Leaf::affecting_sessions(
 );
 
 /// The address of a loopback interface.
-pub static LOOPBACK_ADDRESS: Leaf = Leaf::affecting_sessions(
+pub static LOOPBACK_ADDRESS: Leaf = Leaf::v16_affecting_sessions(
     "ip-address",
     Kind::Address,
     "A host address outside all connected subnets.",
 )
-.required()
-.since(ClusterVersion::V16);
+.required();
 
 /// A loopback interface for BGP sessions.
 pub static LOOPBACK: Branch = Branch::list(
@@ -118,12 +117,11 @@ pub static LOOPBACK: Branch = Branch::list(
 .since(ClusterVersion::V16);
 
 /// The route policy that selects which routes are redistributed.
-pub static REDISTRIBUTE_POLICY: Leaf = Leaf::affecting_sessions(
+pub static REDISTRIBUTE_POLICY: Leaf = Leaf::v16_affecting_sessions(
     "policy",
     Kind::Reference("policy"),
     "Selects the routes to announce; by default all.",
-)
-.since(ClusterVersion::V16);
+);
 
 /// Redistributes the routes of another source into a protocol.
 pub static REDISTRIBUTE: Branch = Branch::list(
@@ -158,7 +156,7 @@ pub static ROUTING_PLACEMENT: Leaf = Leaf::affecting_sessions("prefer", Kind::Ch
  own, from its utility addresses (both).").default("active");
 
 /// How long stale learned routes stay in the FIB while their protocol converges.
-pub static HOLD_FIB_TIME: Leaf = Leaf::new("hold-fib-time", Kind::number(5, 3_600), "Maximum time that learnt routes are held after a takeover or daemon exit, while their protocol converges.").default("120").unit("s");
+pub static HOLD_FIB_TIME: Leaf = Leaf::new("hold-fib-time", Kind::number(5, 3_600), "Maximum time that learnt routes are held after a takeover or daemon exit, while their protocol converges.").default_with_unit("120", "s");
 
 /// How routing protocols behave when a node fails.
 pub static HA_ROUTING: Branch = Branch::container(

@@ -8,15 +8,11 @@ use crate::keyword::{Keyword, keywords};
 use crate::valid::FailureTrigger;
 
 impl Keyword for FailureTrigger {
-    const WORDS: &'static [(&'static str, Self)] = &[("all", Self::All), ("any", Self::Any)];
-}
-
-const fn service_path_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
-    Leaf::affecting_sessions(name, kind, help).since(ClusterVersion::V16)
+    const WORDS: &[(&str, Self)] = &[("all", Self::All), ("any", Self::Any)];
 }
 
 /// The priority of a service-route; new sessions take the live route with the lowest value.
-pub static ROUTE_PRIORITY: Leaf = service_path_leaf(
+pub static ROUTE_PRIORITY: Leaf = Leaf::v16_affecting_sessions(
     "priority",
     Kind::number(1, 999_999),
     "New sessions take the service's live route with the lowest value.",
@@ -24,14 +20,14 @@ pub static ROUTE_PRIORITY: Leaf = service_path_leaf(
 .default("100");
 
 /// The vector of the service-policy from which a service-route takes its priority.
-pub static ROUTE_VECTOR: Leaf = service_path_leaf(
+pub static ROUTE_VECTOR: Leaf = Leaf::v16_affecting_sessions(
     "vector",
     Kind::DottedName,
     "Take the priority from this vector of the service's service-policy.",
 );
 
 /// A service-route's share of new sessions among routes of equal priority.
-pub static ROUTE_WEIGHT: Leaf = service_path_leaf(
+pub static ROUTE_WEIGHT: Leaf = Leaf::v16_affecting_sessions(
     "weight",
     Kind::number(1, 10_000),
     "Its share of new sessions among routes of equal priority.",
@@ -39,10 +35,10 @@ pub static ROUTE_WEIGHT: Leaf = service_path_leaf(
 .default("1");
 
 /// The tenants for which a service-route is reserved.
-pub static ROUTE_TENANT: Leaf = service_path_leaf("tenant", Kind::DottedName, "Reserve the route for this tenant and its children, which then use only routes that name them; repeat the line for several.").list();
+pub static ROUTE_TENANT: Leaf = Leaf::v16_affecting_sessions("tenant", Kind::DottedName, "Reserve the route for this tenant and its children, which then use only routes that name them; repeat the line for several.").list();
 
 /// Whether all sessions of one source address take the same service-route.
-pub static SOURCE_AFFINITY: Leaf = service_path_leaf(
+pub static SOURCE_AFFINITY: Leaf = Leaf::v16_affecting_sessions(
     "source-affinity",
     Kind::Flag,
     "Share load by host, so that all sessions of one source address take the same service-route.",
@@ -50,7 +46,7 @@ pub static SOURCE_AFFINITY: Leaf = service_path_leaf(
 .default("false");
 
 /// The hosts that an ICMP probe profile pings.
-pub static PROBE_ADDRESS: Leaf = service_path_leaf(
+pub static PROBE_ADDRESS: Leaf = Leaf::v16_affecting_sessions(
     "probe-address",
     Kind::Address,
     "A host to ping; repeat the line for up to 8. It tests only paths of its address family.",
@@ -58,16 +54,15 @@ pub static PROBE_ADDRESS: Leaf = service_path_leaf(
 .at_least_one();
 
 /// The interval between the pings of an ICMP probe profile.
-pub static PROBE_INTERVAL: Leaf = service_path_leaf(
+pub static PROBE_INTERVAL: Leaf = Leaf::v16_affecting_sessions(
     "probe-interval",
     Kind::number(1, 3_600),
     "Time between probes. An unanswered probe is repeated after one second.",
 )
-.default("1")
-.unit("s");
+.default_with_unit("1", "s");
 
 /// The number of consecutive unanswered pings after which a probed address counts as lost.
-pub static PROBE_ATTEMPTS: Leaf = service_path_leaf(
+pub static PROBE_ATTEMPTS: Leaf = Leaf::v16_affecting_sessions(
     "number-of-attempts",
     Kind::number(1, 20),
     "Consecutive unanswered probes after which an address is lost.",
@@ -75,7 +70,7 @@ pub static PROBE_ATTEMPTS: Leaf = service_path_leaf(
 .default("3");
 
 /// Whether a reachability probe fails when all of its addresses are lost, or when any is.
-pub static FAILURE_TRIGGER: Leaf = service_path_leaf(
+pub static FAILURE_TRIGGER: Leaf = Leaf::v16_affecting_sessions(
     "probe-failure-trigger",
     Kind::Choice(keywords::<FailureTrigger>),
     "The probe fails when all of its addresses are lost, or when any is.",
@@ -98,7 +93,7 @@ pub static PROBE_PROFILE: Branch = Branch::list(
 .since(ClusterVersion::V16);
 
 /// The name of the `icmp-probe-profile` that a reachability probe uses.
-pub static PROFILE_NAME: Leaf = service_path_leaf(
+pub static PROFILE_NAME: Leaf = Leaf::v16_affecting_sessions(
     "icmp-probe-profile",
     Kind::Reference("icmp-probe-profile"),
     "What to ping.",
@@ -107,7 +102,7 @@ pub static PROFILE_NAME: Leaf = service_path_leaf(
 
 /// Whether a service-route's reachability probes are sent.
 pub static PROBING_ENABLED: Leaf =
-    service_path_leaf("enabled", Kind::Flag, "Whether probes are sent.").default("true");
+    Leaf::v16_affecting_sessions("enabled", Kind::Flag, "Whether probes are sent.").default("true");
 
 /// A reachability probe that is sent through each next-hop of a service-route.
 pub static PROBE: Branch = Branch::list(
@@ -123,7 +118,7 @@ pub static PROBE: Branch = Branch::list(
 .since(ClusterVersion::V16);
 
 /// Whether a path that fails its reachability probes is taken out of use, or only reported.
-pub static PROBE_ENFORCEMENT: Leaf = service_path_leaf(
+pub static PROBE_ENFORCEMENT: Leaf = Leaf::v16_affecting_sessions(
     "enforcement",
     Kind::Flag,
     "Take a path out of use while it fails; if false, only report it.",
@@ -131,13 +126,12 @@ pub static PROBE_ENFORCEMENT: Leaf = service_path_leaf(
 .default("true");
 
 /// How long a failed path must pass its reachability probes before it is used again.
-pub static HOLD_DOWN: Leaf = service_path_leaf(
+pub static HOLD_DOWN: Leaf = Leaf::v16_affecting_sessions(
     "hold-down",
     Kind::number(0, 3_600),
     "How long a failed path must pass its probes before it is used again.",
 )
-.default("5")
-.unit("s");
+.default_with_unit("5", "s");
 
 /// The `reachability-detection` container, which holds the probes of a service-route.
 pub static REACHABILITY: Branch = Branch::container(

@@ -8,7 +8,7 @@ use crate::keyword::{Keyword, keywords};
 use crate::valid::RecordTransport;
 
 impl Keyword for RecordTransport {
-    const WORDS: &'static [(&'static str, Self)] = &[("tcp", Self::Tcp), ("udp", Self::Udp)];
+    const WORDS: &[(&str, Self)] = &[("tcp", Self::Tcp), ("udp", Self::Udp)];
 }
 
 /// A syslog facility code (RFC 5424 §6.2.1).
@@ -16,7 +16,7 @@ impl Keyword for RecordTransport {
 pub(crate) struct Facility(pub(crate) u8);
 
 impl Keyword for Facility {
-    const WORDS: &'static [(&'static str, Self)] = &[
+    const WORDS: &[(&str, Self)] = &[
         ("local0", Self(16)),
         ("local1", Self(17)),
         ("local2", Self(18)),
@@ -28,19 +28,15 @@ impl Keyword for Facility {
     ];
 }
 
-const fn v16_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
-    Leaf::new(name, kind, help).since(ClusterVersion::V16)
-}
-
-const COLLECTOR_PORT: Leaf = v16_leaf("port", Kind::number(1, 65_535), "The collector's port.");
-const COLLECTOR_PROTOCOL: Leaf = v16_leaf(
+const COLLECTOR_PORT: Leaf = Leaf::v16("port", Kind::number(1, 65_535), "The collector's port.");
+const COLLECTOR_PROTOCOL: Leaf = Leaf::v16(
     "protocol",
     Kind::Choice(keywords::<RecordTransport>),
     "The transport.",
 );
 
 /// The IP address of an IPFIX or syslog collector of session records.
-pub static ADDRESS: Leaf = v16_leaf(
+pub static ADDRESS: Leaf = Leaf::v16(
     "ip-address",
     Kind::Address,
     "The collector's address, which each node's Linux must reach.",
@@ -51,40 +47,39 @@ pub static IPFIX_PORT: Leaf = COLLECTOR_PORT.default("4739");
 /// The transport to an IPFIX collector.
 pub static IPFIX_PROTOCOL: Leaf = COLLECTOR_PROTOCOL.default("tcp");
 /// The interval at which IPFIX templates are resent over UDP.
-pub static TEMPLATE_REFRESH: Leaf = v16_leaf(
+pub static TEMPLATE_REFRESH: Leaf = Leaf::v16(
     "template-refresh-interval",
     Kind::number(1, 1_800),
     "Interval between templates over UDP.",
 )
-.default("60")
-.unit("s");
+.default_with_unit("60", "s");
 /// The port of a syslog server.
 pub static SYSLOG_PORT: Leaf = COLLECTOR_PORT.default("514");
 /// The transport to a syslog server.
 pub static SYSLOG_PROTOCOL: Leaf = COLLECTOR_PROTOCOL.default("udp");
 /// The facility of syslog messages.
-pub static FACILITY: Leaf = v16_leaf(
+pub static FACILITY: Leaf = Leaf::v16(
     "facility",
     Kind::Choice(keywords::<Facility>),
     "The facility of the messages.",
 )
 .default("local0");
 /// Whether session records are also exported when a session starts or is taken over.
-pub static INCLUDE_STARTS: Leaf = v16_leaf(
+pub static INCLUDE_STARTS: Leaf = Leaf::v16(
     "include-start-record",
     Kind::Flag,
     "Record the start and the takeover of a session, besides its end.",
 )
 .default("true");
 /// Whether session records are exported for first packets that a policy or limit denies.
-pub static INCLUDE_DENIALS: Leaf = v16_leaf(
+pub static INCLUDE_DENIALS: Leaf = Leaf::v16(
     "include-error-records",
     Kind::Flag,
     "Record first packets that policy or a limit refuses.",
 )
 .default("true");
 /// Whether session records are sent to the OpenTelemetry collector as logs.
-pub static EXPORT_AS_OTLP_LOGS: Leaf = v16_leaf(
+pub static EXPORT_AS_OTLP_LOGS: Leaf = Leaf::v16(
     "opentelemetry",
     Kind::Flag,
     "Send the records to the router's OpenTelemetry collector, as logs.",

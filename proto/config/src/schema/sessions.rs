@@ -29,8 +29,7 @@ pub static TCP_CLOSING_TIMEOUT: Leaf = v15_leaf(
     Kind::number(1_000, 240_000),
     "Idle timeout of a TCP session after a RST, or after both FINs until the last ACK.",
 )
-.default("240000")
-.unit("ms");
+.default_with_unit("240000", "ms");
 
 /// The idle timeout of a TCP session after the last ACK of its close.
 pub static TCP_TIME_WAIT_TIMEOUT: Leaf = v15_leaf(
@@ -38,8 +37,7 @@ pub static TCP_TIME_WAIT_TIMEOUT: Leaf = v15_leaf(
     Kind::number(1_000, 240_000),
     "Idle timeout of a TCP session after the last ACK.",
 )
-.default("120000")
-.unit("ms");
+.default_with_unit("120000", "ms");
 
 /// The idle timeout of UDP sessions to port 53.
 pub static DNS_TIMEOUT: Leaf = v15_leaf(
@@ -47,8 +45,7 @@ pub static DNS_TIMEOUT: Leaf = v15_leaf(
     Kind::number(1_000, 604_800_000),
     "Idle timeout of UDP sessions to port 53, unless a session-type covers that port.",
 )
-.default("30000")
-.unit("ms");
+.default_with_unit("30000", "ms");
 
 /// The `sessions` container: the limits and timeouts of the session table.
 pub static SESSIONS: Branch = Branch::container(

@@ -18,23 +18,20 @@ pub static PROTOCOL: Leaf = Leaf::new(
 .default("http");
 
 /// The compression of OTLP export requests.
-pub static COMPRESSION: Leaf = Leaf::new(
+pub static COMPRESSION: Leaf = Leaf::v16(
     "compression",
     Kind::Choice(keywords::<OtlpCompression>),
     "Compression of requests.",
 )
-.default("none")
-.since(ClusterVersion::V16);
+.default("none");
 
 /// The timeout after which an unanswered OTLP export request is retried.
-pub static TIMEOUT: Leaf = Leaf::new(
+pub static TIMEOUT: Leaf = Leaf::v16(
     "timeout",
     Kind::number(1, 60),
     "Time after which an unanswered request is retried.",
 )
-.default("5")
-.unit("s")
-.since(ClusterVersion::V16);
+.default_with_unit("5", "s");
 
 /// Whether metrics are exported.
 pub static EXPORT_METRICS: Leaf = export_flag("export-metrics", "Whether to send metrics.");
@@ -45,9 +42,7 @@ pub static EXPORT_LOGS: Leaf =
     export_flag("export-logs", "Whether to send events and session records.");
 
 const fn export_flag(name: &'static str, help: &'static str) -> Leaf {
-    Leaf::new(name, Kind::Flag, help)
-        .default("true")
-        .since(ClusterVersion::V16)
+    Leaf::v16(name, Kind::Flag, help).default("true")
 }
 
 /// The interval between metric exports.
@@ -56,8 +51,7 @@ pub static METRICS_INTERVAL: Leaf = Leaf::new(
     Kind::number(1, 3_600),
     "Interval between metric exports.",
 )
-.default("15")
-.unit("s");
+.default_with_unit("15", "s");
 
 /// The file with the CA certificates that are trusted for an HTTPS OTLP collector.
 pub static CA_FILE: Leaf = Leaf::new(
@@ -68,20 +62,18 @@ pub static CA_FILE: Leaf = Leaf::new(
 .default("/etc/ssl/certs/ca-certificates.crt");
 
 /// The file with the client certificate that a node presents to an HTTPS OTLP collector.
-pub static CERTIFICATE_FILE: Leaf = Leaf::new(
+pub static CERTIFICATE_FILE: Leaf = Leaf::v16(
     "client-certificate-file",
     Kind::Text,
     "The PEM file on each node with the certificate chain to present to an https collector.",
-)
-.since(ClusterVersion::V16);
+);
 
 /// The file with the private key of the OTLP client certificate.
-pub static KEY_FILE: Leaf = Leaf::new(
+pub static KEY_FILE: Leaf = Leaf::v16(
     "client-key-file",
     Kind::Text,
     "The PEM file with the client certificate's key, if the certificate's file lacks it.",
-)
-.since(ClusterVersion::V16);
+);
 
 /// Key of a `header` entry: the header name.
 pub static HEADER_NAME: Leaf = Leaf::new(

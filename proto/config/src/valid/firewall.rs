@@ -220,7 +220,7 @@ impl IcmpType {
         ("parameter-problem", Self::new(Some(12), 4)),
     ];
 
-    const fn new(v4: Option<u8>, v6: u8) -> Self {
+    pub(crate) const fn new(v4: Option<u8>, v6: u8) -> Self {
         Self { v4, v6: Some(v6) }
     }
 }

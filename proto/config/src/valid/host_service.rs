@@ -12,7 +12,7 @@ use super::{AccessPolicy, Transport};
 pub struct HostService {
     /// The type of the service, which determines its ports.
     pub kind: HostServiceType,
-    /// If set, the service is offered only on this address and its utility address.
+    /// If set, the service is offered only on this address and its utility address (the node's own, non-virtual one).
     pub address: Option<IpAddr>,
     /// Whether the service is offered. A disabled entry has no `access`, and overrides an enabled entry of the whole
     /// interface.

@@ -39,12 +39,10 @@ impl DeviceInterface {
     pub fn advertising_interface(&self) -> Option<&NetworkInterface> {
         let named = self.vrrp?.vlan;
         let lowest = |can_send: fn(&Address) -> bool| {
-            self.network_interfaces
-                .iter()
-                .filter(|it| {
-                    named.is_none_or(|vlan| vlan == it.vlan) && it.addresses.iter().any(can_send)
-                })
-                .min_by_key(|it| it.vlan)
+            let interfaces = self.network_interfaces.iter();
+            let allowed = interfaces.filter(|it| named.is_none_or(|vlan| vlan == it.vlan));
+            let usable = allowed.filter(|it| it.addresses.iter().any(can_send));
+            usable.min_by_key(|it| it.vlan)
         };
         lowest(|it| it.interface.utility.is_some())
             .or_else(|| lowest(|it| it.interface.ip.is_ipv6()))

@@ -31,11 +31,8 @@ impl Valid {
     #[must_use]
     pub fn with_leases(&self, router: &str, leases: &BTreeMap<Giid, LeasedAddress>) -> Self {
         let mut valid = self.clone();
-        for router in valid
-            .routers
-            .iter_mut()
-            .filter(|it| it.name.as_str() == router)
-        {
+        let routers = valid.routers.iter_mut();
+        for router in routers.filter(|it| it.name.as_str() == router) {
             let learns_resolvers = router.resolvers.is_empty();
             for (giid, lease) in leases {
                 let via = router.add_leased_address(*giid, lease);
@@ -70,22 +67,15 @@ impl Router {
     fn add_leased_address(&mut self, giid: Giid, lease: &LeasedAddress) -> Vec<NodeInterface> {
         let (net, mut via) = (IpNet::V4(lease.address), Vec::new());
         for node in &mut self.nodes {
-            let interfaces: Vec<_> = node
-                .device_interfaces
-                .iter_mut()
-                .flat_map(|it| &mut it.network_interfaces)
-                .collect();
-            let mut subnets = interfaces
-                .iter()
-                .flat_map(|it| &it.addresses)
-                .filter_map(|it| it.interface.subnet());
+            let devices = node.device_interfaces.iter_mut();
+            let interfaces: Vec<_> = devices.flat_map(|it| &mut it.network_interfaces).collect();
+            let addresses = interfaces.iter().flat_map(|it| &it.addresses);
+            let mut subnets = addresses.filter_map(|it| it.interface.subnet());
             if subnets.any(|it| it.contains(&net) || net.contains(&it)) {
                 continue;
             }
-            for interface in interfaces
-                .into_iter()
-                .filter(|it| it.giid == giid && it.dhcp == Dhcp::Client)
-            {
+            let interfaces = interfaces.into_iter();
+            for interface in interfaces.filter(|it| it.giid == giid && it.dhcp == Dhcp::Client) {
                 interface.addresses.push(Address {
                     interface: InterfaceAddress {
                         ip: net.addr(),

@@ -52,7 +52,7 @@ pub struct Adjacency {
     pub via: NodeInterface,
     /// The peer router's name.
     pub peer: Name,
-    /// The local waypoint address.
+    /// The local waypoint: this router's address on the path.
     pub local: IpAddr,
     /// The peer's waypoint address, of the same family as `local`.
     pub remote: IpAddr,

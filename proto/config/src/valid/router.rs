@@ -74,7 +74,7 @@ pub struct RedundancyGroup {
     pub conditions: Vec<(Condition, u8)>,
     /// When the active role reverts to the higher-priority node; `None` for never.
     pub revert: Option<Revert>,
-    /// The number of days without a takeover after which a failover drill is recommended.
+    /// The number of days without a takeover after which a drill (a test failover) is recommended.
     pub drill_interval: Option<u16>,
     /// When the standby forwards frames for the virtual MAC address that a switch floods to it.
     pub forward_flooded: ForwardFlooded,

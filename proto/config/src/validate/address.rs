@@ -129,16 +129,12 @@ fn check_utility_addresses(
             .filter_map(|it| it.subnet)
             .collect()
     };
-    let of_other_half = router
-        .peer_interface(interface)
-        .map(with_utility)
-        .unwrap_or_default();
+    let other_half = router.peer_interface(interface);
+    let of_other_half = other_half.map(with_utility).unwrap_or_default();
     let mut done = with_utility(interface);
     for address in &interface.addresses {
-        let Some(subnet) = address
-            .subnet
-            .filter(|it| it.addr().is_ipv4() && done.insert(*it))
-        else {
+        let ipv4 = address.subnet.filter(|it| it.addr().is_ipv4());
+        let Some(subnet) = ipv4.filter(|it| done.insert(*it)) else {
             continue;
         };
         findings.require_version(ClusterVersion::V16, address.block, "no utility-ip-address");
@@ -163,13 +159,12 @@ fn check_overlaps(node: &Node<'_>, findings: &mut Findings) {
                 continue;
             };
             if let Some((other, holder)) = find_overlapping(&earlier, subnet, interface) {
-                findings.error(address.block.block_problem(
-                    format!(
-                        "{subnet} overlaps {other} of network-interface {}",
-                        holder.name
-                    ),
-                    "give each network-interface subnets of its own",
-                ));
+                let reason = format!(
+                    "{subnet} overlaps {other} of network-interface {}",
+                    holder.name
+                );
+                let next_step = "give each network-interface subnets of its own";
+                findings.error(address.block.block_problem(reason, next_step));
             }
             earlier.entry(subnet).or_insert(interface);
         }

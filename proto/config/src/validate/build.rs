@@ -31,12 +31,10 @@ pub(super) fn build_valid(
     routers: &[view::Router<'_>],
     warnings: Vec<Problem>,
 ) -> Result<Valid, Problem> {
+    let build_router = |router| router::build_router(authority, routers, router);
     Ok(Valid {
         authority: authority::build_authority(authority)?,
-        routers: routers
-            .iter()
-            .map(|router| router::build_router(authority, routers, router))
-            .collect::<Result<_, _>>()?,
+        routers: authority::build_all(routers.iter(), build_router)?,
         warnings,
     })
 }

@@ -60,7 +60,7 @@ fn check_unique_names(node: &Node<'_>, findings: &mut Findings) {
     let mut linux: BTreeMap<&str, &str> = BTreeMap::new();
     let mut names: BTreeMap<&str, &str> = BTreeMap::new();
     for device in &node.devices {
-        if let Some(word) = device.block.leaf_values(&INTERFACE_NAME).next()
+        if let Some(word) = device.block.first_value(&INTERFACE_NAME)
             && let Some(first) = linux.insert(&word.text, device.name)
         {
             findings.error(device.block.leaf_problem(
@@ -75,11 +75,10 @@ fn check_unique_names(node: &Node<'_>, findings: &mut Findings) {
         }
         for interface in &device.interfaces {
             if let Some(first) = names.insert(interface.name, device.name) {
-                findings.error(interface.block.leaf_problem(
-                    &NAME,
-                    format!("device-interface {first} has a network-interface of this name"),
-                    "give each network-interface of a node a name of its own",
-                ));
+                let reason =
+                    format!("device-interface {first} has a network-interface of this name");
+                let next_step = "give each network-interface of a node a name of its own";
+                findings.error(interface.block.leaf_problem(&NAME, reason, next_step));
             }
         }
     }
@@ -131,11 +130,8 @@ pub(super) fn check_macs(routers: &[Router<'_>], findings: &mut Findings) {
                 continue;
             };
             let first = *seen.entry(mac).or_insert(device);
-            if !first.is_same_device(device)
-                && !router
-                    .peer_device(device)
-                    .is_some_and(|it| it.is_same_device(first))
-            {
+            let half = router.peer_device(device);
+            if !first.is_same_device(device) && !half.is_some_and(|it| it.is_same_device(first)) {
                 findings.error(device.block.leaf_problem(
                     &SHARED_PHYS_ADDRESS,
                     format!("{} has this MAC address", first.block.path),

@@ -24,9 +24,7 @@ const MAX_SERVERS: usize = 8;
 
 /// Whether a network-interface is a DHCP client (`dhcp v4`).
 pub(super) fn is_client(interface: &Block) -> bool {
-    interface
-        .leaf_values(&DHCP_CLIENT)
-        .any(|word| word.text == "v4")
+    interface.texts(&DHCP_CLIENT).any(|it| it == "v4")
 }
 
 /// The enabled DHCP servers of a network-interface, each as its `address` block and its `host-service` block.
@@ -44,9 +42,8 @@ pub(super) fn build_dhcp_role(interface: &Block) -> Result<Dhcp, Problem> {
         return Ok(Dhcp::Client);
     }
     if let Some((address, entry)) = dhcp_server_entries(interface).next() {
-        return Ok(Dhcp::Server(Box::new(server::build_dhcp_server(
-            address, entry,
-        )?)));
+        let server = server::build_dhcp_server(address, entry)?;
+        return Ok(Dhcp::Server(Box::new(server)));
     }
     let servers = interface.get_all(&DHCP_RELAY)?;
     let address = interface
@@ -97,10 +94,9 @@ fn check_single_dhcp_role(interface: &Interface<'_>, findings: &mut Findings) {
         findings.error(block.leaf_problem(&DHCP_RELAY, reason, "add an address"));
     }
     for (_, entry) in dhcp_server_entries(block).skip(usize::from(!block.has(&DHCP_RELAY))) {
-        findings.error(entry.block_problem(
-            "the interface already has a DHCP server or relay",
-            "keep one per network-interface",
-        ));
+        let reason = "the interface already has a DHCP server or relay";
+        let next_step = "keep one per network-interface";
+        findings.error(entry.block_problem(reason, next_step));
     }
 }
 

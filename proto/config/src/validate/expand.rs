@@ -13,9 +13,7 @@ use crate::schema::authority::AUTHORITY;
 use crate::schema::interface::{
     DEVICE_INTERFACE, PRIORITY, UNICAST_PEER, UTILITY_IP_ADDRESS, VRRP, VRRP_ENABLED,
 };
-use crate::schema::node::{
-    MIRROR, NODE, SESSION_PROCESSOR_COUNT, SESSION_PROCESSOR_MODE, SESSION_SETUP_SCALING,
-};
+use crate::schema::node::{MIRROR, NODE, PROCESSOR_SETTINGS};
 use crate::schema::router::{MEMBER, NEXT_HOP, REDUNDANCY_GROUP, ROUTER, SERVICE_ROUTE};
 use crate::schema::routing::{NEXT_HOP_INTERFACE, ROUTING, STATIC_ROUTE};
 use crate::schema::{Branch, Item, Leaf};
@@ -63,10 +61,8 @@ fn expand_mirror(router: &mut Block, findings: &mut Findings) -> bool {
     };
     let name: Vec<LocatedText> = written.leaf_values(&MIRROR).cloned().collect();
     let Some(original) = router.entry(&NODE, &name).cloned() else {
-        let others = router
-            .blocks(&NODE)
-            .map(Block::key)
-            .filter(|it| *it != written.key());
+        let names = router.blocks(&NODE).map(Block::key);
+        let others = names.filter(|it| *it != written.key());
         findings.error(written.unknown_reference(&MIRROR, "node", others));
         return false;
     };
@@ -78,11 +74,7 @@ fn expand_mirror(router: &mut Block, findings: &mut Findings) -> bool {
     }
     let node = router.child_or_insert(&NODE, &written.keys, None);
     findings.record_copy(&original, node);
-    for leaf in [
-        &SESSION_SETUP_SCALING,
-        &SESSION_PROCESSOR_MODE,
-        &SESSION_PROCESSOR_COUNT,
-    ] {
+    for leaf in PROCESSOR_SETTINGS {
         overlay_leaf(node, &original, leaf);
     }
     // The original goes in first: the order of entries matters, and must be the same on both nodes.
@@ -123,11 +115,8 @@ fn overlay_block(target: &mut Block, source: &Block, select: fn(&Item) -> bool) 
                     .collect();
                 for entry in source.blocks(branch) {
                     let keys = existing.get(&canonical_keys(entry)).unwrap_or(&entry.keys);
-                    overlay_block(
-                        target.child_or_insert(branch, keys, entry.at),
-                        entry,
-                        select,
-                    );
+                    let copy = target.child_or_insert(branch, keys, entry.at);
+                    overlay_block(copy, entry, select);
                 }
             }
         }
@@ -200,10 +189,8 @@ fn add_other_halves(
         .blocks(list)
         .filter_map(|entry| {
             let other = halves.get(&entry.keys)?;
-            parent
-                .entry(list, other)
-                .is_none()
-                .then(|| (entry.clone(), other))
+            let is_missing = parent.entry(list, other).is_none();
+            is_missing.then(|| (entry.clone(), other))
         })
         .collect();
     for (entry, other) in missing {

@@ -64,11 +64,9 @@ pub(super) fn check_firewall(authority: &Block, routers: &[Router<'_>], findings
         if assertion.peek(&ASSERTION_REACHES) == Some(AssertionExpectation::Always)
             && assertion.has(&EGRESS_INTERFACE)
         {
-            findings.error(assertion.leaf_problem(
-                &EGRESS_INTERFACE,
-                "a flow without a route has no egress interface, so 'reaches always' could not detect it",
-                "name the destination instead",
-            ));
+            let reason = "a flow without a route has no egress interface, so 'reaches always' could not detect it";
+            let next_step = "name the destination instead";
+            findings.error(assertion.leaf_problem(&EGRESS_INTERFACE, reason, next_step));
         }
     }
 }
@@ -152,10 +150,7 @@ fn check_sets(
     let mut pending: BTreeMap<_, _> = authority.blocks(list).map(|it| (it.key(), it)).collect();
     for _ in 0..MAX_SET_DEPTH {
         let names: BTreeSet<_> = pending.keys().copied().collect();
-        pending.retain(|_, set| {
-            set.leaf_values(leaf)
-                .any(|it| names.contains(it.text.as_str()))
-        });
+        pending.retain(|_, set| set.texts(leaf).any(|it| names.contains(it)));
     }
     for set in pending.values() {
         let reason = format!("its sets contain each other, or nest more than {MAX_SET_DEPTH} deep");
@@ -223,10 +218,9 @@ fn check_transport(block: &Block, findings: &mut Findings) {
 fn check_rules(firewall: &Block, findings: &mut Findings) {
     let is_enabled = |rule: &&Block| rule.is_true(&RULE_ENABLED);
     if let Some(rule) = firewall.blocks(&RULE).filter(is_enabled).nth(MAX_RULES) {
-        findings.error(rule.block_problem(
-            format!("there are more than {MAX_RULES} rules"),
-            "combine rules with an address-set or a port-set",
-        ));
+        let reason = format!("there are more than {MAX_RULES} rules");
+        let next_step = "combine rules with an address-set or a port-set";
+        findings.error(rule.block_problem(reason, next_step));
     }
     for rule in firewall.blocks(&RULE) {
         if rule.key().len() > 1 && rule.key().starts_with('0') {

@@ -10,7 +10,6 @@ use crate::edit::{Path, PathStep};
 use crate::findings::Findings;
 use crate::schema::Item;
 use crate::schema::authority::AUTHORITY;
-use crate::schema::node::MIRROR;
 use crate::schema::peer::{ADJACENCY, ADJACENCY_ADDRESS, PEER_NAME, WAYPOINT_PORTS};
 
 /// An adjacency derived from a neighborhood.
@@ -92,14 +91,9 @@ impl Candidate {
                     let halves = [interface]
                         .into_iter()
                         .chain(router.peer_interface(interface));
-                    let is_mirror = |it: &Interface<'_>| {
-                        router
-                            .node(it.node)
-                            .is_some_and(|node| node.block.has(&MIRROR))
-                    };
                     // A mirror inherits the override.
                     let config_paths: Vec<_> = halves
-                        .filter(|it| !(it.shared && is_mirror(it)))
+                        .filter(|it| !(it.shared && router.is_mirror(it.node)))
                         .filter_map(|it| {
                             Some(interface_path(authority, router, it)?.with_step(step.clone()))
                         })
@@ -125,13 +119,7 @@ fn interface_path(
     interface: &Interface<'_>,
 ) -> Option<Path> {
     let node = router.node(interface.node)?;
-    let has_it = |device: &&view::Device<'_>| {
-        device
-            .interfaces
-            .iter()
-            .any(|it| core::ptr::eq(it.block, interface.block))
-    };
-    let device = node.devices.iter().find(has_it)?;
+    let device = router.device_of(interface)?;
     let blocks = [
         authority,
         router.block,
@@ -157,11 +145,8 @@ fn fill_adjacency(block: &mut Block, model: &Block, remote_block: &Block) {
                 let is_far = core::ptr::eq(branch, &raw const WAYPOINT_PORTS);
                 let model = if is_far { remote_block } else { model };
                 for inner in model.blocks(branch) {
-                    fill_adjacency(
-                        block.child_or_insert(branch, &inner.keys, None),
-                        inner,
-                        remote_block,
-                    );
+                    let copy = block.child_or_insert(branch, &inner.keys, None);
+                    fill_adjacency(copy, inner, remote_block);
                 }
             }
         }

@@ -38,24 +38,22 @@ fn global_id_seed(router: &Router<'_>, device: &Device<'_>) -> String {
 /// Sets `global-id` on each network-interface of `router` that has none.
 pub(super) fn assign_global_ids(router: &mut Block, findings: &mut Findings) {
     let view = view::router_view(router);
-    let identities: HashMap<_, _> = view
+    let seeds: HashMap<_, _> = view
         .devices()
         .map(|it| {
-            (
-                [it.node, it.name].map(str::to_owned),
-                global_id_seed(&view, it),
-            )
+            let names = [it.node, it.name].map(str::to_owned);
+            (names, global_id_seed(&view, it))
         })
         .collect();
     for node in router.blocks_mut(&NODE) {
         let name = node.key().to_owned();
         for device in node.blocks_mut(&DEVICE_INTERFACE) {
-            let identity = identities.get(&[name.clone(), device.key().to_owned()]);
+            let seed = seeds.get(&[name.clone(), device.key().to_owned()]);
             let interfaces = device.blocks_mut(&NETWORK_INTERFACE);
             for interface in interfaces.filter(|it| !it.has(&GLOBAL_ID)) {
                 findings.require_version(ClusterVersion::V16, interface, "derived global-id");
-                if let Some((identity, vlan)) = identity.zip(interface.peek(&VLAN)) {
-                    let (text, at) = (derive_global_id(identity, vlan).to_string(), interface.at);
+                if let Some((seed, vlan)) = seed.zip(interface.peek(&VLAN)) {
+                    let (text, at) = (derive_global_id(seed, vlan).to_string(), interface.at);
                     interface.put(&GLOBAL_ID, LocatedText { text, at });
                 }
             }

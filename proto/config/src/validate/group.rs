@@ -52,16 +52,14 @@ fn check_multiple_groups(router: &Router<'_>, groups: &[&Block], findings: &mut 
         return;
     };
     for group in groups.iter().skip(MAX_GROUPS) {
-        findings.error(group.block_problem(
-            format!("a router has {MAX_GROUPS} redundancy-groups at most"),
-            "put its members into another group: two are enough to use both nodes",
-        ));
+        let reason = format!("a router has {MAX_GROUPS} redundancy-groups at most");
+        let next_step = "put its members into another group: two are enough to use both nodes";
+        findings.error(group.block_problem(reason, next_step));
     }
     if router.nodes.len() < 2 {
-        findings.error(second.block_problem(
-            "a router of one node has one redundancy-group",
-            "put its members into the first group, or add the other node",
-        ));
+        let reason = "a router of one node has one redundancy-group";
+        let next_step = "put its members into the first group, or add the other node";
+        findings.error(second.block_problem(reason, next_step));
     }
     let unshared = router.devices().filter(|device| device.vrrp.is_none());
     for device in unshared.filter(|device| !device.interfaces.is_empty()) {
@@ -75,11 +73,8 @@ fn check_multiple_groups(router: &Router<'_>, groups: &[&Block], findings: &mut 
 /// Checks that at least one member of a redundancy-group has a source address for VRRP advertisements; members without
 /// one follow that member's election.
 fn check_advert_source(group: &Block, members: &[(&Block, &Device<'_>)], findings: &mut Findings) {
-    if !members.is_empty()
-        && members
-            .iter()
-            .all(|(_, it)| it.advertising_interface().is_none())
-    {
+    let mut devices = members.iter().map(|(_, device)| device);
+    if !members.is_empty() && devices.all(|it| it.advertising_interface().is_none()) {
         findings.error(group.block_problem(
             "no member has a source address for VRRP advertisements",
             "give one shared address, such as the LAN's, a utility-ip-address on each node",
@@ -95,10 +90,9 @@ fn check_single_membership(
 ) {
     for (member, device) in members {
         if grouped.iter().any(|it| it.is_same_device(device)) {
-            findings.error(member.block_problem(
-                "it is a member of another redundancy-group already",
-                "remove it from one of the two",
-            ));
+            let reason = "it is a member of another redundancy-group already";
+            let next_step = "remove it from one of the two";
+            findings.error(member.block_problem(reason, next_step));
         }
     }
 }
@@ -122,10 +116,9 @@ fn resolve_members<'r, 'a>(
         }
     }
     if group.block(&MEMBER).is_none() {
-        findings.error(group.block_problem(
-            "it has no member",
-            "add member with a node and a device-interface, or remove the group",
-        ));
+        let reason = "it has no member";
+        let next_step = "add member with a node and a device-interface, or remove the group";
+        findings.error(group.block_problem(reason, next_step));
     }
     members
 }
@@ -136,7 +129,7 @@ pub(super) fn named_device<'r, 'a>(
     (node, device): (&'static Leaf, &'static Leaf),
 ) -> Result<&'r Device<'a>, crate::Problem> {
     let node = router.named_node(block, node)?;
-    let name = block.leaf_values(device).next();
+    let name = block.first_value(device);
     name.and_then(|name| node.device(&name.text))
         .ok_or_else(|| {
             let known = node.devices.iter().map(|device| device.name);
@@ -156,13 +149,12 @@ fn check_both_halves_are_members(
             continue; // Reported with the pair, or the only node.
         };
         if !members.iter().any(|(_, it)| it.is_same_device(half)) {
-            findings.error(member.block_problem(
-                format!(
-                    "its other half, {} {}, is not in the group",
-                    half.node, half.name
-                ),
-                format!("add member {} {} to {}", half.node, half.name, group.key()),
-            ));
+            let reason = format!(
+                "its other half, {} {}, is not in the group",
+                half.node, half.name
+            );
+            let next_step = format!("add member {} {} to {}", half.node, half.name, group.key());
+            findings.error(member.block_problem(reason, next_step));
         }
     }
 }
@@ -208,13 +200,11 @@ fn check_same_vrrp_value(
     if let (Some(first_vrrp), Some(vrrp)) = (first.vrrp, device.vrrp)
         && !has_same_value(first_vrrp, vrrp, leaf)
     {
-        findings.error(vrrp.leaf_problem(
-            leaf,
-            format!(
-                "{} of the same group and node has a different value",
-                first.name
-            ),
-            format!("type the same {} for all members of a node", leaf.name),
-        ));
+        let reason = format!(
+            "{} of the same group and node has a different value",
+            first.name
+        );
+        let next_step = format!("type the same {} for all members of a node", leaf.name);
+        findings.error(vrrp.leaf_problem(leaf, reason, next_step));
     }
 }

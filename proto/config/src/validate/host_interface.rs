@@ -8,10 +8,8 @@ use crate::schema::interface::{DEVICE_INTERFACE, GATEWAY, INTERFACE_NAME, VLAN};
 
 pub(super) fn check_host_interfaces(router: &Router<'_>, findings: &mut Findings) {
     // Older builds refuse the type on a disabled device too.
-    let blocks = router
-        .nodes
-        .iter()
-        .flat_map(|it| it.block.blocks(&DEVICE_INTERFACE));
+    let nodes = router.nodes.iter();
+    let blocks = nodes.flat_map(|it| it.block.blocks(&DEVICE_INTERFACE));
     for block in blocks.filter(|it| is_host(it)) {
         findings.require_version(ClusterVersion::V16, block, "type host");
     }

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use ipnet::IpNet;
+
 use super::service::{check_access_sources, check_transports};
 use super::view::{Node, Router};
 use crate::candidate::Block;
@@ -26,14 +28,16 @@ pub(super) fn host_service_entries(
     of_addresses.chain(interface.blocks(&HOST_SERVICE).map(|entry| (None, entry)))
 }
 
+fn node_host_services<'a>(node: &Node<'a>) -> impl Iterator<Item = &'a Block> {
+    let interfaces = node.interfaces().map(|it| it.block);
+    interfaces.flat_map(host_service_entries).map(|it| it.1)
+}
+
 pub(super) fn check_host_services(authority: &Block, router: &Router<'_>, findings: &mut Findings) {
     let tenants: BTreeSet<&str> = authority.blocks(&TENANT).map(Block::key).collect();
     for node in &router.nodes {
         check_internal_prefixes(node, findings);
-        for (_, entry) in node
-            .interfaces()
-            .flat_map(|it| host_service_entries(it.block))
-        {
+        for entry in node_host_services(node) {
             let Some(kind) = keyword::parse_keyword(entry.key()) else {
                 continue;
             };
@@ -43,19 +47,17 @@ pub(super) fn check_host_services(authority: &Block, router: &Router<'_>, findin
                 continue;
             }
             if !is_open {
-                findings.warning(entry.block_problem(
-                    "no access-policy allows any source, so the service is closed",
-                    "add an access-policy with a tenant or prefix",
-                ));
+                let reason = "no access-policy allows any source, so the service is closed";
+                let next_step = "add an access-policy with a tenant or prefix";
+                findings.warning(entry.block_problem(reason, next_step));
             }
             if kind == HostServiceType::Web && !node.block.has(&API_ADDRESS) {
-                findings.error(entry.block_problem(
-                    format!(
-                        "node {} has no api-address, so its web server is off",
-                        node.name
-                    ),
-                    "set an api-address on each node; 127.0.0.1 is enough",
-                ));
+                let reason = format!(
+                    "node {} has no api-address, so its web server is off",
+                    node.name
+                );
+                let next_step = "set an api-address on each node; 127.0.0.1 is enough";
+                findings.error(entry.block_problem(reason, next_step));
             }
         }
     }
@@ -65,17 +67,15 @@ fn check_ports(entry: &Block, kind: HostServiceType, findings: &mut Findings) {
     check_transports(entry, findings);
     let is_custom = kind == HostServiceType::Custom;
     if is_custom && entry.block(&TRANSPORT).is_none() {
-        findings.error(entry.block_problem(
-            "it has no transport",
-            "add transport tcp or udp with a port-range",
-        ));
+        let reason = "it has no transport";
+        let next_step = "add transport tcp or udp with a port-range";
+        findings.error(entry.block_problem(reason, next_step));
     }
     for transport in entry.blocks(&TRANSPORT) {
         if !is_custom {
-            findings.error(transport.block_problem(
-                format!("the ports of {} are fixed", entry.key()),
-                "use host-service custom for other ports",
-            ));
+            let reason = format!("the ports of {} are fixed", entry.key());
+            let next_step = "use host-service custom for other ports";
+            findings.error(transport.block_problem(reason, next_step));
         } else if transport.peek(&PROTOCOL) == Some(TransportProtocol::Icmp) {
             findings.error(
                 transport.block_problem("the router answers ICMP itself", "remove the transport"),
@@ -85,23 +85,18 @@ fn check_ports(entry: &Block, kind: HostServiceType, findings: &mut Findings) {
 }
 
 fn check_internal_prefixes(node: &Node<'_>, findings: &mut Findings) {
-    let mut services = node
-        .interfaces()
-        .flat_map(|it| host_service_entries(it.block));
-    if !services.any(|(_, entry)| keyword::parse_keyword::<HostServiceType>(entry.key()).is_some())
-    {
+    let is_known = |it: &Block| keyword::parse_keyword::<HostServiceType>(it.key()).is_some();
+    if !node_host_services(node).any(is_known) {
         return;
     }
     for address in node.interfaces().flat_map(|it| &it.addresses) {
         for prefix in HostService::INTERNAL_PREFIXES {
-            if address
-                .subnet
-                .is_some_and(|net| net.contains(&prefix) || prefix.contains(&net))
-            {
-                findings.error(address.block.block_problem(
-                    format!("its subnet overlaps {prefix}, which host services use internally"),
-                    "use another subnet",
-                ));
+            let overlaps = |net: IpNet| net.contains(&prefix) || prefix.contains(&net);
+            if address.subnet.is_some_and(overlaps) {
+                let reason =
+                    format!("its subnet overlaps {prefix}, which host services use internally");
+                let next_step = "use another subnet";
+                findings.error(address.block.block_problem(reason, next_step));
             }
         }
     }

@@ -47,7 +47,7 @@ pub(super) fn check_authority(authority: &Block, findings: &mut Findings) {
         }
     }
     for shelf in authority.within(&SHELVING).blocks(&SHELF) {
-        let marks = [
+        let criteria = [
             &CATEGORY,
             &SEVERITY,
             &NODE_NAME,
@@ -56,7 +56,7 @@ pub(super) fn check_authority(authority: &Block, findings: &mut Findings) {
             &ROUTER_NAME_REGEX,
             &MESSAGE_REGEX,
         ];
-        if marks.iter().all(|leaf| !shelf.has(leaf)) {
+        if criteria.iter().all(|leaf| !shelf.has(leaf)) {
             let next_step =
                 "add a category, a severity, a node-name, a router-name or a message-regex";
             findings.error(shelf.block_problem("it has no match criteria", next_step));
@@ -67,10 +67,9 @@ pub(super) fn check_authority(authority: &Block, findings: &mut Findings) {
 pub(super) fn check_router(authority: &Block, router: &Block, findings: &mut Findings) {
     let profile = router.within(&THRESHOLD_PROFILE);
     for leaf in [&TRIGGER_THRESHOLD, &THREAD_THRESHOLD] {
-        if let (Some(trigger), Some(clear)) = (
-            profile.peek::<u8>(leaf),
-            profile.peek::<u8>(&CLEAR_THRESHOLD),
-        ) && clear >= trigger
+        if let Some(trigger) = profile.peek::<u8>(leaf)
+            && let Some(clear) = profile.peek::<u8>(&CLEAR_THRESHOLD)
+            && clear >= trigger
         {
             let reason = format!("it is not below {}, {trigger}", leaf.name);
             let next_step = "leave room between them, or the alarm flaps";
@@ -107,12 +106,8 @@ fn check_tiers(retention: &Block, findings: &mut Findings) -> Option<Tier> {
     let mut finer = None;
     for (tier, branch, interval, duration) in RETENTION_TIERS {
         let block = retention.within(branch);
-        let typed = (
-            block.peek(&TIER_ENABLED),
-            block.peek(interval),
-            block.peek(duration),
-        );
-        let (Some(true), Some(step), Some(kept)) = typed else {
+        let times = (block.peek(interval), block.peek(duration));
+        let (true, (Some(step), Some(kept))) = (block.is_true(&TIER_ENABLED), times) else {
             break;
         };
         let typed = TierSettings {
@@ -121,7 +116,7 @@ fn check_tiers(retention: &Block, findings: &mut Findings) -> Option<Tier> {
             interval: (interval, step),
             duration: (duration, kept),
         };
-        typed.check(findings);
+        typed.check_limits(findings);
         if let Some(finer) = finer.replace(typed) {
             typed.check_against_finer(finer, findings);
         }
@@ -130,7 +125,7 @@ fn check_tiers(retention: &Block, findings: &mut Findings) -> Option<Tier> {
 }
 
 impl TierSettings<'_> {
-    fn check(self, findings: &mut Findings) {
+    fn check_limits(self, findings: &mut Findings) {
         let (name, step) = (self.tier.as_str(), self.interval.1);
         if self.tier == Tier::Short && step > MAX_SAMPLE_INTERVAL {
             let reason = "samples are a minute apart at most";
@@ -168,11 +163,8 @@ impl TierSettings<'_> {
                 "its points would expire before those of the {name} tier are computed from them"
             );
             let next_step = format!("type at least {}", format_duration(step * 2));
-            findings.error(
-                finer
-                    .block
-                    .leaf_problem(finer.duration.0, reason, next_step),
-            );
+            let (leaf, _) = finer.duration;
+            findings.error(finer.block.leaf_problem(leaf, reason, next_step));
         }
     }
 }

@@ -17,9 +17,8 @@ use crate::schema::multicast::{
     RP_ADDRESS, SENDER_POLICY, SSM_RANGE, UPSTREAM,
 };
 use crate::schema::router::{HOP_INTERFACE, MEMBER, MEMBER_DEVICE, MEMBER_NODE, REDUNDANCY_GROUP};
-use crate::schema::routing::{
-    HA, HA_ROUTING, HOP_INTERFACE_NODE, ROUTER_ID, ROUTING, ROUTING_PLACEMENT,
-};
+use crate::schema::routing::{HOP_INTERFACE_NODE, ROUTER_ID, ROUTING};
+use crate::text::parse_prefix;
 use crate::valid::{Permission, RoutingPlacement, Scope, Source, is_group_range};
 
 /// The maximum number of PIM interfaces: Linux has 32 multicast interfaces, and pimd uses one for Register messages.
@@ -42,30 +41,24 @@ fn routes_multicast(router: &Router<'_>) -> bool {
 }
 
 fn group_ranges(service: &Block) -> impl Iterator<Item = IpNet> {
-    service
-        .leaf_values(&SERVICE_ADDRESS)
-        .filter_map(|it| crate::text::parse_prefix(&it.text))
-        .filter(is_group_range)
+    let prefixes = service.texts(&SERVICE_ADDRESS).filter_map(parse_prefix);
+    prefixes.filter(is_group_range)
 }
 
 pub(super) fn check_multicast(authority: &Block, routers: &[Router<'_>], findings: &mut Findings) {
     let tenants: BTreeSet<&str> = authority.blocks(&TENANT).map(Block::key).collect();
     for service in authority.blocks(&SERVICE) {
         for rule in service.blocks(&SENDER_POLICY) {
-            if rule
-                .peek::<Source>(&ACCESS_SOURCE)
-                .and_then(|it| it.tenant)
-                .is_some_and(|it| !tenants.contains(it.as_str()))
-            {
+            let tenant = rule.peek::<Source>(&ACCESS_SOURCE).and_then(|it| it.tenant);
+            if tenant.is_some_and(|it| !tenants.contains(it.as_str())) {
                 findings.error_with(|| {
                     rule.unknown_reference(&ACCESS_SOURCE, "tenant", tenants.iter().copied())
                 });
             }
             if group_ranges(service).next().is_none() {
-                findings.error(rule.block_problem(
-                    "the service has no multicast address",
-                    "add a prefix within 224.0.0.0/4 or ff00::/8, or use access-policy",
-                ));
+                let reason = "the service has no multicast address";
+                let next_step = "add a prefix within 224.0.0.0/4 or ff00::/8, or use access-policy";
+                findings.error(rule.block_problem(reason, next_step));
             }
         }
     }
@@ -79,21 +72,17 @@ pub(super) fn check_multicast(authority: &Block, routers: &[Router<'_>], finding
 
 fn check_services(authority: &Block, findings: &mut Findings) {
     let mut taken = BTreeMap::new();
-    for service in authority
-        .blocks(&SERVICE)
-        .filter(|it| it.is_true(&SERVICE_ENABLED) && group_ranges(it).next().is_some())
-    {
+    let services = authority.blocks(&SERVICE);
+    let enabled = services.filter(|it| it.is_true(&SERVICE_ENABLED));
+    for service in enabled.filter(|it| group_ranges(it).next().is_some()) {
         for range in group_ranges(service) {
-            if let Some(other) = taken
-                .insert(range, service.key())
-                .filter(|it| *it != service.key())
-            {
-                findings.error(service.block_problem(
-                    format!(
-                        "service {other} also has the groups {range}, and a join names no port"
-                    ),
-                    "merge the two, or give one of them other groups",
-                ));
+            let other = taken.insert(range, service.key());
+            if let Some(other) = other.filter(|it| *it != service.key()) {
+                let reason = format!(
+                    "service {other} also has the groups {range}, and a join names no port"
+                );
+                let next_step = "merge the two, or give one of them other groups";
+                findings.error(service.block_problem(reason, next_step));
             }
         }
         if service.peek(&SERVICE_SCOPE) == Some(Scope::Private)
@@ -101,10 +90,9 @@ fn check_services(authority: &Block, findings: &mut Findings) {
                 .blocks(&SENDER_POLICY)
                 .any(|it| it.peek(&PERMISSION) == Some(Permission::Allow))
         {
-            findings.warning(service.block_problem(
-                "it is private and allows no multicast sender",
-                "add a multicast-sender-policy",
-            ));
+            let reason = "it is private and allows no multicast sender";
+            let next_step = "add a multicast-sender-policy";
+            findings.warning(service.block_problem(reason, next_step));
         }
         for rule in service.blocks(&ACCESS_POLICY) {
             if let Some(IpNet::V6(prefix)) =
@@ -112,10 +100,10 @@ fn check_services(authority: &Block, findings: &mut Findings) {
                 && prefix.prefix_len() > 0
                 && !prefix.addr().is_unicast_link_local()
             {
-                findings.warning(rule.block_problem(
-                    "it matches no receiver, because MLD reports come from link-local addresses",
-                    "name the tenant of the receivers' interface",
-                ));
+                let reason =
+                    "it matches no receiver, because MLD reports come from link-local addresses";
+                let next_step = "name the tenant of the receivers' interface";
+                findings.warning(rule.block_problem(reason, next_step));
             }
         }
     }
@@ -135,20 +123,18 @@ fn check_router(router: &Router<'_>, findings: &mut Findings) {
     check_upstreams(router, &mld, findings);
     for (entry, interface) in igmp.iter().filter(|(it, _)| !is_upstream(it)).chain(&pim) {
         if !interface.has_address(true) {
-            findings.error(entry.block_problem(
-                "the interface has no static IPv4 address",
-                "add an address to the network-interface",
-            ));
+            let reason = "the interface has no static IPv4 address";
+            let next_step = "add an address to the network-interface";
+            findings.error(entry.block_problem(reason, next_step));
         }
     }
     let Some(block) = routing.block(&PIM) else {
         return;
     };
     if !routing.has(&ROUTER_ID) {
-        findings.error(block.block_problem(
-            "FRR needs a router ID",
-            "set router-id in the routing instance",
-        ));
+        let reason = "FRR needs a router ID";
+        let next_step = "set router-id in the routing instance";
+        findings.error(block.block_problem(reason, next_step));
     }
     for (entry, interface) in &igmp {
         if is_upstream(entry) {
@@ -156,10 +142,9 @@ fn check_router(router: &Router<'_>, findings: &mut Findings) {
             let next_step = "remove this entry, or pim";
             findings.error(entry.leaf_problem(&UPSTREAM, reason, next_step));
         } else if !pim.iter().any(|(_, it)| it.giid == interface.giid) {
-            findings.error(entry.block_problem(
-                "it is not a PIM interface, so it would get no routes",
-                "add it under pim, with passive true if it has no other router",
-            ));
+            let reason = "it is not a PIM interface, so it would get no routes";
+            let next_step = "add it under pim, with passive true if it has no other router";
+            findings.error(entry.block_problem(reason, next_step));
         }
     }
     check_pim_interfaces(router, block, &pim, findings);
@@ -211,63 +196,45 @@ fn check_pim_interfaces(
     entries: &[InterfaceEntry<'_>],
     findings: &mut Findings,
 ) {
-    if router
-        .block
-        .within(&HA)
-        .within(&HA_ROUTING)
-        .peek(&ROUTING_PLACEMENT)
-        == Some(RoutingPlacement::Both)
-    {
+    if router.routing_placement() == Some(RoutingPlacement::Both) {
         let reason = "PIM runs only on the active node";
         findings.error(pim.block_problem(reason, "set ha routing prefer active"));
     }
     if entries.len() > MAX_PIM_INTERFACES {
-        findings.error(pim.block_problem(
-            format!("Linux supports at most {MAX_PIM_INTERFACES} PIM interfaces"),
-            "remove some, or use the IGMP proxy",
-        ));
+        let reason = format!("Linux supports at most {MAX_PIM_INTERFACES} PIM interfaces");
+        let next_step = "remove some, or use the IGMP proxy";
+        findings.error(pim.block_problem(reason, next_step));
     }
-    let members = router
-        .block
-        .blocks(&REDUNDANCY_GROUP)
-        .skip(1)
-        .flat_map(|it| it.blocks(&MEMBER));
+    let groups = router.block.blocks(&REDUNDANCY_GROUP);
+    let members = groups.skip(1).flat_map(|it| it.blocks(&MEMBER));
     let devices = members.filter_map(|it| {
         router
             .node(&it.peek::<String>(&MEMBER_NODE)?)?
             .device(&it.peek::<String>(&MEMBER_DEVICE)?)
     });
-    let elsewhere: BTreeSet<_> = devices
-        .flat_map(|it| &it.interfaces)
-        .map(|it| it.giid)
-        .collect();
+    let interfaces = devices.flat_map(|it| &it.interfaces);
+    let elsewhere: BTreeSet<_> = interfaces.map(|it| it.giid).collect();
     let is_elsewhere = |(_, it): &&InterfaceEntry<'_>| elsewhere.contains(&it.giid);
     for (entry, _) in entries.iter().filter(is_elsewhere) {
-        findings.error(entry.block_problem(
-            "PIM moves with the first redundancy-group, and this interface with another",
-            "move its device to the first group",
-        ));
+        let reason = "PIM moves with the first redundancy-group, and this interface with another";
+        let next_step = "move its device to the first group";
+        findings.error(entry.block_problem(reason, next_step));
     }
 }
 
 fn check_pim_ranges(pim: &Block, findings: &mut Findings) {
     for entry in pim.blocks(&RENDEZVOUS_POINT).chain(pim.blocks(&SSM_RANGE)) {
-        if entry
-            .peek(&GROUP_RANGE)
-            .is_some_and(|it: IpNet| it.addr().is_ipv6() || !is_group_range(&it))
-        {
-            findings.error(entry.block_problem(
-                "it is not a range of IPv4 groups",
-                "type a prefix within 224.0.0.0/4",
-            ));
+        let range = entry.peek::<IpNet>(&GROUP_RANGE);
+        if range.is_some_and(|it| it.addr().is_ipv6() || !is_group_range(&it)) {
+            let reason = "it is not a range of IPv4 groups";
+            let next_step = "type a prefix within 224.0.0.0/4";
+            findings.error(entry.block_problem(reason, next_step));
         }
     }
     let is_unicast =
         |ip| matches!(ip, IpAddr::V4(ip) if matches!(ip.octets(), [1..=126 | 128..=223, ..]));
-    for entry in pim
-        .blocks(&RENDEZVOUS_POINT)
-        .filter(|it| !it.peek(&RP_ADDRESS).is_none_or(is_unicast))
-    {
+    let entries = pim.blocks(&RENDEZVOUS_POINT);
+    for entry in entries.filter(|it| !it.peek(&RP_ADDRESS).is_none_or(is_unicast)) {
         let reason = "it is not an IPv4 unicast address";
         let next_step = "type the address of the rendezvous point";
         findings.error(entry.leaf_problem(&RP_ADDRESS, reason, next_step));

@@ -31,17 +31,16 @@ impl<'a> NatPrefixes<'a> {
         (found.0.broadcast() >= prefix.network()).then_some(*found)
     }
 
-    fn claim(&mut self, prefix: IpNet, block: &'a Block, findings: &mut Findings) {
+    /// Adds `prefix`, or reports that it is not unicast or overlaps another one.
+    fn insert_checked(&mut self, prefix: IpNet, block: &'a Block, findings: &mut Findings) {
         if !is_unicast(prefix) {
-            findings.error(block.block_problem(
-                format!("{prefix} is not routable unicast"),
-                "type addresses that hosts can have",
-            ));
+            let reason = format!("{prefix} is not routable unicast");
+            let next_step = "type addresses that hosts can have";
+            findings.error(block.block_problem(reason, next_step));
         } else if let Some((theirs, other)) = self.overlapping(prefix) {
-            findings.error(block.block_problem(
-                format!("{prefix} overlaps {theirs} of {}", describe_entry(other)),
-                "use each address in one NAT rule",
-            ));
+            let reason = format!("{prefix} overlaps {theirs} of {}", describe_entry(other));
+            let next_step = "use each address in one NAT rule";
+            findings.error(block.block_problem(reason, next_step));
         } else {
             self.0.insert(prefix.network(), (prefix, block));
         }
@@ -63,17 +62,16 @@ pub(super) fn check_nat<'a>(
                 continue;
             };
             let is_dynamic = entry.peek(&POOL_TYPE) == Some(PoolType::Dynamic);
-            pooled.claim(prefix, entry, findings);
+            pooled.insert_checked(prefix, entry, findings);
             check_prefix_is_free(&taken, (prefix, entry), is_dynamic, findings);
             if is_dynamic {
                 dynamic += 1 << (prefix.max_prefix_len() - prefix.prefix_len()).min(16);
                 if dynamic > MAX_DYNAMIC_ADDRESSES {
-                    findings.error(entry.block_problem(
-                        format!(
-                            "dynamic pools have more than {MAX_DYNAMIC_ADDRESSES} addresses in all"
-                        ),
-                        "type a longer prefix, or set pool-type static",
-                    ));
+                    let reason = format!(
+                        "dynamic pools have more than {MAX_DYNAMIC_ADDRESSES} addresses in all"
+                    );
+                    let next_step = "type a longer prefix, or set pool-type static";
+                    findings.error(entry.block_problem(reason, next_step));
                 }
             }
         }
@@ -86,8 +84,8 @@ pub(super) fn check_nat<'a>(
         for block in interfaces.flat_map(|it| it.block.blocks(&BIDIRECTIONAL_NAT)) {
             if let Some((local, remote)) = block.peek(&LOCAL_IP).zip(block.peek(&REMOTE_IP)) {
                 check_mapping(node, block, [local, remote], findings);
-                claimed.claim(local, block, findings);
-                claimed.claim(remote, block, findings);
+                claimed.insert_checked(local, block, findings);
+                claimed.insert_checked(remote, block, findings);
                 check_prefix_is_free(&taken, (remote, block), false, findings);
                 public.0.insert(remote.network(), (remote, block));
             }
@@ -156,10 +154,8 @@ pub(super) fn taken_addresses<'a>(router: &Router<'a>) -> TakenAddresses<'a> {
 }
 
 fn next_hops<'a>(router: &Router<'a>) -> impl Iterator<Item = &'a Block> {
-    router
-        .block
-        .blocks(&SERVICE_ROUTE)
-        .flat_map(|it| it.blocks(&NEXT_HOP))
+    let routes = router.block.blocks(&SERVICE_ROUTE);
+    routes.flat_map(|it| it.blocks(&NEXT_HOP))
 }
 
 /// Checks that a NAT `prefix` contains no interface, utility, gateway or broadcast address. A dynamic pool may include
@@ -204,10 +200,8 @@ fn check_mapping(
         let next_step = "type two prefixes of the same size";
         findings.error(block.leaf_problem(&REMOTE_IP, reason, next_step));
     }
-    if block
-        .leaf_values(&MAPPING_EGRESS)
-        .any(|it| node.interface(&it.text).is_none())
-    {
+    let mut egress = block.texts(&MAPPING_EGRESS);
+    if egress.any(|it| node.interface(it).is_none()) {
         findings.error_with(|| {
             let known = node.interfaces().map(|it| it.name);
             block.unknown_reference(&MAPPING_EGRESS, "network-interface", known)
@@ -227,16 +221,13 @@ fn check_pool_tenants(authority: &Block, pool: &Block, findings: &mut Findings) 
         let Some(prefix) = entry.peek::<IpNet>(&POOL_PREFIX) else {
             continue;
         };
-        let named = entry
-            .leaf_values(&POOL_TENANT)
-            .map(|it| format!("tenant {}", it.text));
+        let named = entry.texts(&POOL_TENANT).map(|it| format!("tenant {it}"));
         for users in named.chain((!entry.has(&POOL_TENANT)).then(|| "all other tenants".to_owned()))
         {
             if let Some(other) = served.insert((users.clone(), prefix.addr().is_ipv4()), entry) {
-                findings.error(entry.block_problem(
-                    format!("{} serves {users} already", describe_entry(other)),
-                    "give each entry its own tenant-name",
-                ));
+                let reason = format!("{} serves {users} already", describe_entry(other));
+                let next_step = "give each entry its own tenant-name";
+                findings.error(entry.block_problem(reason, next_step));
             }
         }
     }
@@ -247,7 +238,7 @@ fn check_pool_users(router: &Router<'_>, findings: &mut Findings) {
     let interfaces = router.interfaces().map(|it| (it.block, &EGRESS_POOL));
     for (block, leaf) in interfaces.chain(next_hops(router).map(|it| (it, &HOP_POOL))) {
         references::check_reference(block, leaf, (router.block, &NAT_POOL), findings);
-        used.extend(block.leaf_values(leaf).map(|it| it.text.as_str()));
+        used.extend(block.texts(leaf));
         if block.has(&EGRESS_POOL) && block.is_true(&SOURCE_NAT) {
             findings.error(block.leaf_problem(
                 leaf,
@@ -258,9 +249,8 @@ fn check_pool_users(router: &Router<'_>, findings: &mut Findings) {
     }
     let pools = router.block.blocks(&NAT_POOL);
     for pool in pools.filter(|it| !used.contains(it.key())) {
-        findings.warning(pool.block_problem(
-            "it has no effect: no network-interface or next-hop names it",
-            "name it in egress-source-nat-pool or source-nat-pool, or remove it",
-        ));
+        let reason = "it has no effect: no network-interface or next-hop names it";
+        let next_step = "name it in egress-source-nat-pool or source-nat-pool, or remove it";
+        findings.warning(pool.block_problem(reason, next_step));
     }
 }

@@ -3,21 +3,21 @@
 use super::view::{Node, Router};
 use crate::findings::Findings;
 use crate::keyword::ProcessorMode;
-use crate::schema::node::{SESSION_PROCESSOR_COUNT, SESSION_PROCESSOR_MODE, SESSION_SETUP_SCALING};
+use crate::schema::node::{
+    PROCESSOR_SETTINGS, SESSION_PROCESSOR_COUNT, SESSION_PROCESSOR_MODE, SESSION_SETUP_SCALING,
+};
 use crate::value::has_same_value;
 
 pub(super) fn check_nodes(router: &Router<'_>, findings: &mut Findings) {
     if router.nodes.is_empty() {
-        findings.error(router.block.block_problem(
-            "it has no node",
-            "add a node with the name that its node.toml has",
-        ));
+        let reason = "it has no node";
+        let next_step = "add a node with the name that its node.toml has";
+        findings.error(router.block.block_problem(reason, next_step));
     }
     for node in router.nodes.iter().skip(2) {
-        findings.error(node.block.block_problem(
-            "a router has two nodes at most",
-            "remove it, or move it to a router of its own",
-        ));
+        let reason = "a router has two nodes at most";
+        let next_step = "remove it, or move it to a router of its own";
+        findings.error(node.block.block_problem(reason, next_step));
     }
     for node in &router.nodes {
         check_processors(node, findings);
@@ -25,11 +25,7 @@ pub(super) fn check_nodes(router: &Router<'_>, findings: &mut Findings) {
     let [first, second, ..] = router.nodes.as_slice() else {
         return;
     };
-    for leaf in [
-        &SESSION_SETUP_SCALING,
-        &SESSION_PROCESSOR_MODE,
-        &SESSION_PROCESSOR_COUNT,
-    ] {
+    for leaf in PROCESSOR_SETTINGS {
         if !has_same_value(first.block, second.block, leaf) {
             let reason = format!("it differs from node {}", first.name);
             let next_step = "type the same on both nodes";

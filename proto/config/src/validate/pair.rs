@@ -17,23 +17,21 @@ pub(super) fn check_shared_interfaces(router: &Router<'_>, findings: &mut Findin
         return; // One node shares its interfaces with another router, whose tree is not here.
     };
     for device in first.devices.iter().chain(&second.devices) {
-        if device.vrid().is_some() && router.peer_device(device).is_none() {
+        if let Some(vrid) = device.vrid()
+            && router.peer_device(device).is_none()
+        {
             let other = if device.node == first.name {
                 second
             } else {
                 first
             };
-            if device
-                .vrid()
-                .is_some_and(|vrid| first.repeats_vrid(vrid) || second.repeats_vrid(vrid))
-            {
-                findings.error(device.block.block_problem(
-                    format!(
-                        "several ports use its vrid, and node {} has none with this name and vrid",
-                        other.name
-                    ),
-                    "give both halves the same name and vrid",
-                ));
+            if first.repeats_vrid(vrid) || second.repeats_vrid(vrid) {
+                let reason = format!(
+                    "several ports use its vrid, and node {} has none with this name and vrid",
+                    other.name
+                );
+                let next_step = "give both halves the same name and vrid";
+                findings.error(device.block.block_problem(reason, next_step));
             } else {
                 report_missing_half(device, other.name, other.device(device.name), findings);
             }
@@ -87,11 +85,9 @@ fn compare_shared_devices(device: &Device<'_>, other: &Device<'_>, findings: &mu
 
 fn compare_leaf(ours: &Block, theirs: &Block, leaf: &'static Leaf, findings: &mut Findings) {
     if !has_same_value(ours, theirs, leaf) {
-        let first = ours.leaf_values(leaf).map(|word| word.text.as_str());
-        let first: Vec<_> = first.chain(leaf.default_value()).take(1).collect();
-        let reason = match first.as_slice() {
-            [value, ..] => format!("it is {value} in the other half ({})", ours.path),
-            [] => format!("the other half has none ({})", ours.path),
+        let reason = match ours.texts(leaf).next().or(leaf.default_value()) {
+            Some(value) => format!("it is {value} in the other half ({})", ours.path),
+            None => format!("the other half has none ({})", ours.path),
         };
         findings.error(theirs.leaf_problem(leaf, reason, "type the same in both halves"));
     }
@@ -128,10 +124,8 @@ fn compare_lists<'a>(
             .collect()
     };
     let (of_ours, of_theirs) = (by_keys(&ours), by_keys(theirs));
-    for extra in theirs
-        .iter()
-        .filter(|other| !of_ours.contains_key(&canonical_keys(other)))
-    {
+    let is_extra = |other: &&Block| !of_ours.contains_key(&canonical_keys(other));
+    for extra in theirs.iter().copied().filter(is_extra) {
         let reason = "the other half does not have it";
         findings.error(extra.block_problem(reason, "type the same in both halves"));
     }

@@ -43,7 +43,7 @@ pub(super) fn peer_paths<'a>(
 ) -> Vec<PeerPath<'a>> {
     let typed = interface.block.blocks(&ADJACENCY).filter_map(|block| {
         Some(PeerPath {
-            peer: &block.leaf_values(&PEER_NAME).next()?.text,
+            peer: &block.first_value(&PEER_NAME)?.text,
             remote: block.peek(&ADJACENCY_ADDRESS)?,
             block,
             remote_block: block,
@@ -67,10 +67,8 @@ pub(super) fn generated_paths<'a>(
 ) -> Vec<PeerPath<'a>> {
     let mut paths: Vec<PeerPath<'a>> = Vec::new();
     for block in neighborhoods(interface) {
-        for other in routers
-            .iter()
-            .filter(|it| peering_name(it) != peering_name(router))
-        {
+        let is_other = |it: &&Router<'a>| peering_name(it) != peering_name(router);
+        for other in routers.iter().filter(is_other) {
             let remotes = other
                 .interfaces()
                 .flat_map(|it| remote_waypoints(it, block));
@@ -94,7 +92,7 @@ pub(super) fn generated_paths<'a>(
 
 /// The router's `peering-name`, or else its own name.
 pub(super) fn peering_name<'a>(router: &Router<'a>) -> &'a str {
-    let typed = router.block.leaf_values(&PEERING_NAME).next();
+    let typed = router.block.first_value(&PEERING_NAME);
     typed.map_or(router.block.key(), |word| &word.text)
 }
 
@@ -106,19 +104,15 @@ pub(super) fn local_waypoint<'i, 'a>(
 ) -> Option<&'i Address<'a>> {
     let is_routed = |ip| !matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
     let suits = |ip: IpAddr| ip.is_ipv4() == remote.is_ipv4() && is_routed(ip);
-    interface
-        .addresses
-        .iter()
-        .find(|it| it.ip.is_some_and(suits))
+    let mut addresses = interface.addresses.iter();
+    addresses.find(|it| it.ip.is_some_and(suits))
 }
 
 /// The neighborhoods in which an interface can have peers; none unless it has `inter-router-security`.
 fn neighborhoods<'a>(interface: &Interface<'a>) -> impl Iterator<Item = &'a Block> {
     let has_security = interface.block.has(&INTER_ROUTER_SECURITY);
-    interface
-        .block
-        .blocks(&NEIGHBORHOOD)
-        .filter(move |_| has_security)
+    let neighborhoods = interface.block.blocks(&NEIGHBORHOOD);
+    neighborhoods.filter(move |_| has_security)
 }
 
 /// The waypoint addresses at which a member of the neighborhood `ours` reaches `interface`, each with the matching
@@ -127,17 +121,15 @@ fn remote_waypoints<'a>(interface: &Interface<'a>, ours: &Block) -> Vec<(IpAddr,
     let Some(theirs) = neighborhoods(interface).find(|it| it.key() == ours.key()) else {
         return Vec::new();
     };
-    let place = theirs.peek::<Topology>(&TOPOLOGY);
-    if place == ours.peek(&TOPOLOGY) && place != Some(Topology::Mesh) {
+    let topology = theirs.peek::<Topology>(&TOPOLOGY);
+    if topology == ours.peek(&TOPOLOGY) && topology != Some(Topology::Mesh) {
         return Vec::new();
     }
     let external: Option<IpAddr> = theirs.peek(&EXTERNAL_NAT_ADDRESS);
     let of_family = |family: IpAddr| {
         let own = local_waypoint(interface, family)?.ip;
-        external
-            .filter(|it| it.is_ipv4() == family.is_ipv4())
-            .or(own)
-            .map(|it| (it, theirs))
+        let external = external.filter(|it| it.is_ipv4() == family.is_ipv4());
+        Some((external.or(own)?, theirs))
     };
     let families = [IpAddr::from([0_u8; 4]), IpAddr::from([0_u8; 16])];
     families.into_iter().filter_map(of_family).collect()
@@ -146,24 +138,18 @@ fn remote_waypoints<'a>(interface: &Interface<'a>, ours: &Block) -> Vec<(IpAddr,
 pub(super) fn check_security_policies(authority: &Block, findings: &mut Findings) {
     let names = || authority.blocks(&SECURITY).map(Block::key);
     for service in authority.blocks(&crate::schema::authority::SERVICE) {
-        if service
-            .leaf_values(&SERVICE_SECURITY)
-            .any(|word| !names().any(|name| name == word.text))
-        {
+        let mut named = service.texts(&SERVICE_SECURITY);
+        if named.any(|word| !names().any(|name| name == word)) {
             findings.error(service.unknown_reference(&SERVICE_SECURITY, "security", names()));
         }
     }
     for security in authority.blocks(&SECURITY) {
-        let ids: Vec<u32> = security
-            .blocks(&PRE_SHARED_KEY)
-            .filter_map(|key| key.peek(&KEY_ID))
-            .collect();
+        let keys = security.blocks(&PRE_SHARED_KEY);
+        let ids: Vec<u32> = keys.filter_map(|key| key.peek(&KEY_ID)).collect();
+        let send_key = security.peek(&SEND_KEY);
         if security.block(&PRE_SHARED_KEY).is_none() {
             findings.error(security.block_problem("it has no key", "add key 1 with a secret"));
-        } else if security
-            .peek(&SEND_KEY)
-            .is_some_and(|id| !ids.contains(&id))
-        {
+        } else if send_key.is_some_and(|id| !ids.contains(&id)) {
             let next_step = "add the key, or type the id of one that is there";
             findings.error(security.leaf_problem(
                 &SEND_KEY,
@@ -172,14 +158,10 @@ pub(super) fn check_security_policies(authority: &Block, findings: &mut Findings
             ));
         }
         for key in security.blocks(&PRE_SHARED_KEY) {
-            if key
-                .leaf_values(&SECRET)
-                .any(|word| word.text.len() < MIN_SECRET_LEN)
-            {
-                findings.error(key.block_problem(
-                    format!("its secret has fewer than {MIN_SECRET_LEN} characters"),
-                    "take one from: openssl rand -hex 32",
-                ));
+            if key.texts(&SECRET).any(|it| it.len() < MIN_SECRET_LEN) {
+                let reason = format!("its secret has fewer than {MIN_SECRET_LEN} characters");
+                let next_step = "take one from: openssl rand -hex 32";
+                findings.error(key.block_problem(reason, next_step));
             }
         }
     }
@@ -195,7 +177,7 @@ pub(super) fn check_peers(
     for interface in router.interfaces() {
         let paths = peer_paths(routers, router, interface);
         let securities = || authority.blocks(&SECURITY).map(Block::key);
-        match interface.block.leaf_values(&INTER_ROUTER_SECURITY).next() {
+        match interface.block.first_value(&INTER_ROUTER_SECURITY) {
             Some(word) if !securities().any(|name| name == word.text) => {
                 findings.error(interface.block.unknown_reference(
                     &INTER_ROUTER_SECURITY,
@@ -222,18 +204,16 @@ pub(super) fn check_peers(
     peers.sort_unstable();
     peers.dedup();
     if !peers.is_empty() && router.block.blocks(&REDUNDANCY_GROUP).count() > 1 {
-        findings.error(router.block.block_problem(
-            "it has peers and several redundancy-groups, and in this release one node has all peer paths",
-            "put all shared device-interfaces into one redundancy-group",
-        ));
+        let reason = "it has peers and several redundancy-groups, and in this release one node has all peer paths";
+        let next_step = "put all shared device-interfaces into one redundancy-group";
+        findings.error(router.block.block_problem(reason, next_step));
     }
     let deliveries = router.block.blocks(&SERVICE_ROUTE);
     for named in deliveries.flat_map(|route| route.blocks(&ROUTE_PEER)) {
         if !peers.contains(&named.key()) {
-            findings.error(named.block_problem(
-                "no network-interface of this router has a path to this peer",
-                "add an adjacency to it, or a neighborhood that both routers are in",
-            ));
+            let reason = "no network-interface of this router has a path to this peer";
+            let next_step = "add an adjacency to it, or a neighborhood that both routers are in";
+            findings.error(named.block_problem(reason, next_step));
         }
     }
 }
@@ -243,10 +223,10 @@ fn check_waypoint_ports(range: &Block, findings: &mut Findings) {
     if let Some((first, last)) = first.zip(last)
         && (first..=last).len() < MIN_WAYPOINT_PORTS.into()
     {
-        findings.error(range.block_problem(
-            format!("from {first} to {last} there are fewer than {MIN_WAYPOINT_PORTS} ports"),
-            "type a lower start-port or a higher end-port",
-        ));
+        let reason =
+            format!("from {first} to {last} there are fewer than {MIN_WAYPOINT_PORTS} ports");
+        let next_step = "type a lower start-port or a higher end-port";
+        findings.error(range.block_problem(reason, next_step));
     }
 }
 

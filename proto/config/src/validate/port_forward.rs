@@ -38,33 +38,27 @@ pub(super) fn check_port_forwards(
     for route in router.block.blocks(&SERVICE_ROUTE) {
         if let Some(service) = resolve_reference(route, &SERVICE_NAME, (authority, &SERVICE)) {
             check_nat_target(route, service, &taken, findings);
-            services
-                .entry(service.key())
-                .or_insert((service, Vec::new()))
-                .1
-                .push(route);
+            let entry = services.entry(service.key());
+            entry.or_insert((service, Vec::new())).1.push(route);
         }
     }
     let mut forwarded = Vec::new();
-    for (service, routes) in services
-        .values()
-        .filter(|(it, _)| it.is_true(&SERVICE_ENABLED))
-    {
+    let services = services.values();
+    for (service, routes) in services.filter(|(it, _)| it.is_true(&SERVICE_ENABLED)) {
         let is_forward = routes.iter().any(|it| it.has(&NAT_TARGET));
         check_not_in_mapping(service, is_forward, mapped, findings);
         if is_forward {
             let transports = matched_ports(service);
             for public in public_addresses(router, service, routes, findings) {
-                forwarded.extend(transports.iter().map(|claim| (public, *claim, *service)));
+                forwarded.extend(transports.iter().map(|range| (public, *range, *service)));
                 if let PublicAddress::Prefix(prefix) = public
                     && prefix.network() == prefix.broadcast()
                     && let Some((usage @ (AddressPurpose::Utility | AddressPurpose::Broadcast), _)) =
                         taken.get(&prefix.addr())
                 {
-                    findings.error(service.block_problem(
-                        format!("{} is {}", prefix.addr(), usage.as_str()),
-                        "forward ports of an address that moves with the active role",
-                    ));
+                    let reason = format!("{} is {}", prefix.addr(), usage.as_str());
+                    let next_step = "forward ports of an address that moves with the active role";
+                    findings.error(service.block_problem(reason, next_step));
                 }
             }
         }
@@ -79,10 +73,9 @@ fn check_nat_target(
     findings: &mut Findings,
 ) {
     if !route.has(&NAT_TARGET) && (route.has(&PORT_TARGET) || service.has(&INTERFACE_ADDRESS)) {
-        findings.error(route.block_problem(
-            "port-target and interface-address need a nat-target",
-            "add nat-target with the server's address",
-        ));
+        let reason = "port-target and interface-address need a nat-target";
+        let next_step = "add nat-target with the server's address";
+        findings.error(route.block_problem(reason, next_step));
     }
     if let Some(target) = route.peek::<IpAddr>(&NAT_TARGET)
         && (!is_unicast(target.into())
@@ -94,9 +87,9 @@ fn check_nat_target(
         let next_step = "type the server's address";
         findings.error(route.leaf_problem(&NAT_TARGET, reason, next_step));
     }
-    let has_ports = |claim: &Option<ProtocolPorts>| {
+    let has_ports = |range: &Option<ProtocolPorts>| {
         matches!(
-            claim,
+            range,
             Some((TransportProtocol::Tcp | TransportProtocol::Udp, ..))
         )
     };
@@ -119,9 +112,8 @@ fn check_not_in_mapping(
     findings: &mut Findings,
 ) {
     for prefix in service.peek_all::<IpNet>(&SERVICE_ADDRESS) {
-        if let Some((_, other)) = mapped
-            .overlapping(prefix)
-            .filter(|(remote, _)| remote.contains(&prefix))
+        if let Some((remote, other)) = mapped.overlapping(prefix)
+            && remote.contains(&prefix)
         {
             let problem = service.block_problem(
                 format!(
@@ -144,12 +136,12 @@ fn check_not_in_mapping(
 fn public_addresses<'a>(
     router: &Router<'a>,
     service: &Block,
-    deliveries: &[&Block],
+    routes: &[&Block],
     findings: &mut Findings,
 ) -> BTreeSet<PublicAddress<'a>> {
     let target = |route: &Block| route.peek::<IpAddr>(&NAT_TARGET);
     let is_served = |v4| {
-        deliveries
+        routes
             .iter()
             .any(|it| target(it).is_none_or(|ip| ip.is_ipv4() == v4))
     };
@@ -159,18 +151,14 @@ fn public_addresses<'a>(
     for prefix in service.peek_all::<IpNet>(&SERVICE_ADDRESS) {
         all.insert(PublicAddress::Prefix(prefix));
         if !is_served(prefix.addr().is_ipv4()) {
-            findings.error(service.block_problem(
-                format!("no nat-target has the address family of {prefix}"),
-                "add a service-route for it, or remove the address",
-            ));
+            let reason = format!("no nat-target has the address family of {prefix}");
+            let next_step = "add a service-route for it, or remove the address";
+            findings.error(service.block_problem(reason, next_step));
         }
     }
     for word in service.leaf_values(&INTERFACE_ADDRESS) {
-        let halves: Vec<_> = router
-            .nodes
-            .iter()
-            .filter_map(|node| node.interface(&word.text))
-            .collect();
+        let nodes = router.nodes.iter();
+        let halves: Vec<_> = nodes.filter_map(|it| it.interface(&word.text)).collect();
         if halves.is_empty() {
             let fault = InvalidValue::new(
                 format!(
@@ -190,7 +178,7 @@ fn public_addresses<'a>(
         }
     }
     all.retain(|it| is_served(is_ipv4(it)));
-    for route in deliveries {
+    for route in routes {
         if target(route).is_some_and(|ip| all.iter().all(|it| is_ipv4(it) != ip.is_ipv4())) {
             let reason = format!("{} has no address of this family", describe_entry(service));
             let next_step = "NAT does not translate between IPv4 and IPv6";
@@ -206,11 +194,11 @@ fn check_overlaps(
     mut all: Vec<(PublicAddress<'_>, Option<ProtocolPorts>, &Block)>,
     findings: &mut Findings,
 ) {
-    all.sort_by_key(|(public, claim, service)| (*public, *claim, service.at));
+    all.sort_by_key(|(public, range, service)| (*public, *range, service.at));
     let mut highest: BTreeMap<_, (u16, &Block)> = BTreeMap::new();
-    for (public, claim, service) in all {
-        let (first, last) = claim.map_or((0, u16::MAX), |(_, first, last)| (first, last));
-        let class = (public, claim.map(|(protocol, ..)| protocol), first == 0);
+    for (public, range, service) in all {
+        let (first, last) = range.map_or((0, u16::MAX), |(_, first, last)| (first, last));
+        let class = (public, range.map(|(protocol, ..)| protocol), first == 0);
         let (end, other) = highest.entry(class).or_insert((last, service));
         if first <= *end && other.key() != service.key() {
             let ports = if first == 0 {
@@ -222,13 +210,12 @@ fn check_overlaps(
                 PublicAddress::Prefix(prefix) => prefix.to_string(),
                 PublicAddress::Lease(name) => name.to_owned(),
             };
-            findings.error(service.block_problem(
-                format!(
-                    "{} forwards {ports} of {address} already",
-                    describe_entry(other)
-                ),
-                "give the two forwards different ports or addresses",
-            ));
+            let reason = format!(
+                "{} forwards {ports} of {address} already",
+                describe_entry(other)
+            );
+            let next_step = "give the two forwards different ports or addresses";
+            findings.error(service.block_problem(reason, next_step));
         }
         if last > *end {
             (*end, *other) = (last, service);

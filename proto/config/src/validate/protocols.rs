@@ -12,8 +12,7 @@ use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::router::{HOP_INTERFACE, MEMBER, MEMBER_DEVICE, MEMBER_NODE, REDUNDANCY_GROUP};
 use crate::schema::routing::{
-    HA, HA_ROUTING, HOP_INTERFACE_NODE, REDISTRIBUTE, REDISTRIBUTE_SOURCE, ROUTER_ID, ROUTING,
-    ROUTING_PLACEMENT,
+    HOP_INTERFACE_NODE, REDISTRIBUTE, REDISTRIBUTE_SOURCE, ROUTER_ID, ROUTING,
 };
 use crate::schema::{Branch, Leaf, bgp, ospf, policy};
 use crate::valid::{OspfVersion, RestartMode, RouteSource, RoutingPlacement};
@@ -29,11 +28,7 @@ pub(super) fn check_protocols(router: &Router<'_>, findings: &mut Findings) {
     let Some(routing) = router.block.block(&ROUTING) else {
         return;
     };
-    let placement = router
-        .block
-        .within(&HA)
-        .within(&HA_ROUTING)
-        .peek(&ROUTING_PLACEMENT);
+    let placement = router.routing_placement();
     let rules = ProtocolChecker {
         router,
         placement: placement.unwrap_or(RoutingPlacement::Active),
@@ -73,10 +68,9 @@ impl ProtocolChecker<'_> {
             .peek(&bgp::RESTART_MODE);
         let moves = self.placement == RoutingPlacement::Active && self.router.nodes.len() > 1;
         if moves && mode.is_some_and(|mode: RestartMode| mode != RestartMode::Enabled) {
-            findings.warning(block.block_problem(
-                "at a takeover its neighbors would withdraw all that it has announced",
-                "add graceful-restart mode enabled",
-            ));
+            let reason = "at a takeover its neighbors would withdraw all that it has announced";
+            let next_step = "add graceful-restart mode enabled";
+            findings.warning(block.block_problem(reason, next_step));
         }
     }
 
@@ -112,13 +106,12 @@ impl ProtocolChecker<'_> {
             if self.placement == RoutingPlacement::Active {
                 self.check_in_first_group(neighbor, interface, findings);
             } else if interface.shared && interface.lacks_utility_address(address) {
-                findings.error(neighbor.block_problem(
-                    format!(
-                        "node {} has no address of its own on {}",
-                        interface.node, interface.name
-                    ),
-                    "add utility-ip-address there, or set ha routing prefer active",
-                ));
+                let reason = format!(
+                    "node {} has no address of its own on {}",
+                    interface.node, interface.name
+                );
+                let next_step = "add utility-ip-address there, or set ha routing prefer active";
+                findings.error(neighbor.block_problem(reason, next_step));
             }
         }
     }
@@ -154,10 +147,9 @@ impl ProtocolChecker<'_> {
         findings: &mut Findings,
     ) {
         if !interface.has_address(!is_v6) {
-            findings.error(entry.block_problem(
-                "it has no address of the IP version that this OSPF is for",
-                "give it one, or take the other version",
-            ));
+            let reason = "it has no address of the IP version that this OSPF is for";
+            let next_step = "give it one, or take the other version";
+            findings.error(entry.block_problem(reason, next_step));
         }
         let [hello, dead] =
             [&ospf::HELLO_INTERVAL, &ospf::DEAD_INTERVAL].map(|it| entry.peek::<u16>(it));
@@ -168,10 +160,9 @@ impl ProtocolChecker<'_> {
         }
         match self.placement {
             RoutingPlacement::Both if self.router.nodes.len() > 1 => {
-                findings.error(entry.block_problem(
-                    "both nodes would speak OSPF under one router-id",
-                    "set ha routing prefer active",
-                ));
+                let reason = "both nodes would speak OSPF under one router-id";
+                let next_step = "set ha routing prefer active";
+                findings.error(entry.block_problem(reason, next_step));
             }
             _ if entry.is_true(&ospf::PASSIVE) => {}
             RoutingPlacement::Both if interface.shared => findings.error(entry.block_problem(
@@ -191,12 +182,7 @@ impl ProtocolChecker<'_> {
         interface: &Interface<'_>,
         findings: &mut Findings,
     ) {
-        let mut devices = self.router.devices();
-        let Some(device) = devices.find(|it| {
-            it.interfaces
-                .iter()
-                .any(|own| core::ptr::eq(own.block, interface.block))
-        }) else {
+        let Some(device) = self.router.device_of(interface) else {
             return;
         };
         let is_its = |member: &Block| {
@@ -205,15 +191,14 @@ impl ProtocolChecker<'_> {
         };
         let mut later = self.router.block.blocks(&REDUNDANCY_GROUP).skip(1);
         if let Some(group) = later.find(|group| group.blocks(&MEMBER).any(is_its)) {
-            findings.error(block.block_problem(
-                format!(
-                    "{} of node {} moves with redundancy-group {}, and the routing stack with the first one",
-                    interface.name,
-                    interface.node,
-                    group.key()
-                ),
-                "put that group first, or set ha routing prefer both",
-            ));
+            let reason = format!(
+                "{} of node {} moves with redundancy-group {}, and the routing stack with the first one",
+                interface.name,
+                interface.node,
+                group.key()
+            );
+            let next_step = "put that group first, or set ha routing prefer both";
+            findings.error(block.block_problem(reason, next_step));
         }
     }
 }

@@ -10,7 +10,7 @@ pub(super) fn resolve_reference<'a>(
     leaf: &'static Leaf,
     (parent, list): (&'a Block, &'static Branch),
 ) -> Option<&'a Block> {
-    parent.entry(list, core::slice::from_ref(block.leaf_values(leaf).next()?))
+    parent.entry(list, core::slice::from_ref(block.first_value(leaf)?))
 }
 
 /// Reports each value of `leaf` that names no entry of `list` in `parent`.
@@ -33,9 +33,7 @@ pub(super) fn check_reference(
 
 /// Formats `block` for an error message that refers to it, such as `service web (line 12)`.
 pub(super) fn describe_entry(block: &Block) -> String {
-    let line = block
-        .at
-        .map(|at| format!(" (line {})", at.line))
-        .unwrap_or_default();
+    let line = block.at.map(|at| format!(" (line {})", at.line));
+    let line = line.unwrap_or_default();
     format!("{} {}{line}", block.branch.name, block.key())
 }

@@ -40,10 +40,7 @@ pub(super) fn check_revert_policy<'a>(
         let next_step = "give the preferred node a higher priority";
         findings.warning(revert.leaf_problem(&REVERT_POLICY, reason, next_step));
     }
-    let preempts = |device: &Device<'_>| {
-        let preempt = device.vrrp.and_then(|vrrp| vrrp.peek(&PREEMPT));
-        preempt == Some(true)
-    };
+    let preempts = |device: &Device<'_>| device.vrrp.is_some_and(|it| it.is_true(&PREEMPT));
     if policy != RevertPolicy::Never && members.any(preempts) {
         let reason = "preempt is on in the group, which takes the role back at once";
         let next_step = "set preempt false, or remove the policy";

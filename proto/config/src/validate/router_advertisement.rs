@@ -26,19 +26,17 @@ pub(super) fn check_ra_settings(router: &Router<'_>, findings: &mut Findings) {
         check_lifetimes(options, findings);
         check_dns(options, findings);
         if !is_enabled {
-            findings.warning(options.block_problem(
-                "the interface sends no router advertisements",
-                "set router-advertisement true",
-            ));
+            let reason = "the interface sends no router advertisements";
+            let next_step = "set router-advertisement true";
+            findings.warning(options.block_problem(reason, next_step));
         }
     }
 }
 
 fn check_prefixes(interface: &Interface<'_>, findings: &mut Findings) {
-    let mut addresses = interface
-        .addresses
-        .iter()
-        .filter(|it| it.ip.is_some_and(|ip| ip.is_ipv6()))
+    let all = interface.addresses.iter();
+    let mut addresses = all
+        .filter(|it| matches!(it.ip, Some(IpAddr::V6(_))))
         .peekable();
     let Some(&first) = addresses.peek() else {
         return findings.error(interface.block.leaf_problem(
@@ -83,10 +81,8 @@ fn check_dns(options: &Block, findings: &mut Findings) {
     let is_unusable = |ip: IpAddr| {
         ip.to_canonical().is_ipv4() || ip.is_unspecified() || ip.is_multicast() || ip.is_loopback()
     };
-    for word in options
-        .leaf_values(&RA_DNS_SERVER)
-        .filter(|it| it.text.parse().is_ok_and(is_unusable))
-    {
+    let servers = options.leaf_values(&RA_DNS_SERVER);
+    for word in servers.filter(|it| it.text.parse().is_ok_and(is_unusable)) {
         let fault = InvalidValue::new(
             "it is not an IPv6 unicast address",
             "use the resolver's IPv6 address",

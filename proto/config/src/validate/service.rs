@@ -22,7 +22,7 @@ pub(super) fn check_services(authority: &Block, findings: &mut Findings) {
         if !service.has(&SERVICE_ADDRESS) && !service.has(&crate::schema::nat::INTERFACE_ADDRESS) {
             findings.error(service.missing_leaf_problem(&SERVICE_ADDRESS));
         }
-        let policy = service.leaf_values(&SERVICE_POLICY_REF).next();
+        let policy = service.first_value(&SERVICE_POLICY_REF);
         if policy.is_some_and(|policy| !policies.contains(policy.text.as_str())) {
             findings.error_with(|| {
                 let known = policies.iter().copied();
@@ -30,27 +30,23 @@ pub(super) fn check_services(authority: &Block, findings: &mut Findings) {
             });
         }
     }
-    let named: BTreeSet<&str> = authority
-        .blocks(&SERVICE)
-        .flat_map(|service| service.leaf_values(&SERVICE_POLICY_REF))
-        .map(|name| name.text.as_str())
-        .collect();
+    let services = authority.blocks(&SERVICE);
+    let named = services.flat_map(|it| it.texts(&SERVICE_POLICY_REF));
+    let named: BTreeSet<&str> = named.collect();
     for policy in authority.blocks(&SERVICE_POLICY) {
         if !named.contains(policy.key()) {
-            findings.warning(policy.block_problem(
-                "it has no effect: no service names it",
-                "name it in a service, or remove it",
-            ));
+            let reason = "it has no effect: no service names it";
+            let next_step = "name it in a service, or remove it";
+            findings.warning(policy.block_problem(reason, next_step));
         }
     }
     check_duplicate_services(authority, findings);
     for kind in authority.blocks(&SESSION_TYPE) {
         check_transports(kind, findings);
         if has_no_protocol(kind) {
-            findings.error(kind.block_problem(
-                "it has no transport, so it covers nothing",
-                "add a transport such as tcp, with or without port-range",
-            ));
+            let reason = "it has no transport, so it covers nothing";
+            let next_step = "add a transport such as tcp, with or without port-range";
+            findings.error(kind.block_problem(reason, next_step));
         }
     }
     check_duplicate_session_types(authority, findings);
@@ -133,10 +129,9 @@ fn check_access(service: &Block, tenants: &BTreeSet<&str>, findings: &mut Findin
     let allows_any = check_access_sources(service, tenants, findings);
     let private = service.peek(&SERVICE_SCOPE) == Some(Scope::Private);
     if private && !allows_any && !is_deny_rule(service) && service.is_true(&SERVICE_ENABLED) {
-        findings.warning(service.block_problem(
-            "it is private and no access-policy allows any source, so it is unusable",
-            "add an access-policy with a tenant, or set scope public",
-        ));
+        let reason = "it is private and no access-policy allows any source, so it is unusable";
+        let next_step = "add an access-policy with a tenant, or set scope public";
+        findings.warning(service.block_problem(reason, next_step));
     }
 }
 
@@ -145,29 +140,29 @@ pub(super) type ProtocolPorts = (TransportProtocol, u16, u16);
 
 /// The protocols and port ranges that a block matches; `None` stands for all traffic.
 pub(super) fn matched_ports(block: &Block) -> Vec<Option<ProtocolPorts>> {
-    let mut claims = Vec::new();
+    let mut matched = Vec::new();
     for transport in block.blocks(&TRANSPORT) {
         let Some(protocol) = transport.peek(&PROTOCOL) else {
             continue;
         };
         if transport.block(&PORT_RANGE).is_none() {
-            claims.push(Some((protocol, 0, u16::MAX)));
+            matched.push(Some((protocol, 0, u16::MAX)));
         }
         for range in transport.blocks(&PORT_RANGE) {
             if let Some(first) = range.peek(&START_PORT) {
                 let last = range.peek(&END_PORT).unwrap_or(first);
-                claims.push(Some((protocol, first, last)));
+                matched.push(Some((protocol, first, last)));
             }
         }
     }
     let numbers = block
         .blocks(&IP_PROTOCOL)
         .filter_map(|it| it.peek(&PROTOCOL_NUMBER));
-    claims.extend(numbers.map(|it| Some((TransportProtocol::Other(it), 0, u16::MAX))));
+    matched.extend(numbers.map(|it| Some((TransportProtocol::Other(it), 0, u16::MAX))));
     if has_no_protocol(block) {
-        claims.push(None);
+        matched.push(None);
     }
-    claims
+    matched
 }
 
 /// Reports services with the same prefix, protocol and port range, since one would never match. Of overlapping ranges,
@@ -176,21 +171,19 @@ fn check_duplicate_services(authority: &Block, findings: &mut Findings) {
     let mut taken: BTreeMap<(IpNet, Option<ProtocolPorts>), &str> = BTreeMap::new();
     let enabled = |service: &&Block| service.is_true(&SERVICE_ENABLED);
     for service in authority.blocks(&SERVICE).filter(enabled) {
-        let prefixes: BTreeSet<IpNet> = service
-            .leaf_values(&SERVICE_ADDRESS)
-            .filter_map(|word| crate::text::parse_prefix(&word.text))
-            .collect();
+        let addresses = service.texts(&SERVICE_ADDRESS);
+        let prefixes: BTreeSet<_> = addresses.filter_map(crate::text::parse_prefix).collect();
         let all = matched_ports(service);
         for prefix in prefixes {
-            let other = all.iter().find_map(|claim| {
-                let first = *taken.entry((prefix, *claim)).or_insert(service.key());
+            let other = all.iter().find_map(|ports| {
+                let first = *taken.entry((prefix, *ports)).or_insert(service.key());
                 (first != service.key()).then_some(first)
             });
             if let Some(other) = other {
-                findings.error(service.block_problem(
-                    format!("service {other} offers {prefix} for the same transport already"),
-                    "merge the two, or give one of them other addresses or ports",
-                ));
+                let reason =
+                    format!("service {other} offers {prefix} for the same transport already");
+                let next_step = "merge the two, or give one of them other addresses or ports";
+                findings.error(service.block_problem(reason, next_step));
             }
         }
     }
@@ -199,13 +192,12 @@ fn check_duplicate_services(authority: &Block, findings: &mut Findings) {
 fn check_duplicate_session_types(authority: &Block, findings: &mut Findings) {
     let mut taken: BTreeMap<ProtocolPorts, &str> = BTreeMap::new();
     for kind in authority.blocks(&SESSION_TYPE) {
-        for claim in matched_ports(kind).into_iter().flatten() {
-            let first = *taken.entry(claim).or_insert(kind.key());
+        for ports in matched_ports(kind).into_iter().flatten() {
+            let first = *taken.entry(ports).or_insert(kind.key());
             if first != kind.key() {
-                findings.error(kind.block_problem(
-                    format!("session-type {first} covers the same ports already"),
-                    "remove the transport from one of the two",
-                ));
+                let reason = format!("session-type {first} covers the same ports already");
+                let next_step = "remove the transport from one of the two";
+                findings.error(kind.block_problem(reason, next_step));
             }
         }
     }

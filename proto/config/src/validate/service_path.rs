@@ -1,4 +1,4 @@
-//! Validates the ranks and probes of service-routes.
+//! Validates the priorities and probes of service-routes.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -35,10 +35,9 @@ pub(super) fn check_service_paths(authority: &Block, router: &Router<'_>, findin
         };
         count += 1;
         if count == MAX_PROBED_ROUTES + 1 {
-            findings.error(detection.block_problem(
-                format!("a router probes at most {MAX_PROBED_ROUTES} service-routes"),
-                "merge services that use the same uplinks",
-            ));
+            let reason = format!("a router probes at most {MAX_PROBED_ROUTES} service-routes");
+            let next_step = "merge services that use the same uplinks";
+            findings.error(detection.block_problem(reason, next_step));
         }
         if detection.block(&PROBE).is_none() {
             findings.error(
@@ -63,10 +62,9 @@ pub(super) fn check_service_paths(authority: &Block, router: &Router<'_>, findin
     for profile in router.block.blocks(&PROBE_PROFILE) {
         check_probe_addresses(router, profile, findings);
         if !used.contains(profile.key()) {
-            findings.warning(profile.block_problem(
-                "it has no effect: no service-route names it",
-                "name it in reachability-detection, or remove it",
-            ));
+            let reason = "it has no effect: no service-route names it";
+            let next_step = "name it in reachability-detection, or remove it";
+            findings.warning(profile.block_problem(reason, next_step));
         }
     }
 }

@@ -31,7 +31,7 @@ pub(super) fn check_service_routes(
     for route in router.block.blocks(&SERVICE_ROUTE) {
         check_delivery(route, findings);
         let mut service = None;
-        if let Some(word) = route.leaf_values(&SERVICE_NAME).next() {
+        if let Some(word) = route.first_value(&SERVICE_NAME) {
             service = services.get(word.text.as_str()).copied();
             if service.is_none() {
                 findings.error_with(|| {
@@ -54,12 +54,11 @@ pub(super) fn check_service_routes(
             && !super::service::is_deny_rule(service)
             && !super::multicast::is_routed_by_multicast(router, service)
         {
-            findings.warning(router.block.block_problem(
-                format!(
-                    "no service-route delivers service {name}, so its packets are dropped here"
-                ),
-                "add a service-route with this service-name",
-            ));
+            let reason = format!(
+                "no service-route delivers service {name}, so its packets are dropped here"
+            );
+            let next_step = "add a service-route with this service-name";
+            findings.warning(router.block.block_problem(reason, next_step));
         }
     }
     warn_of_unused_gateways(router, &egress_interfaces, findings);
@@ -72,14 +71,12 @@ fn check_multiple_routes(routes: &[&Block], findings: &mut Findings) {
         let feature = "several routes for one service";
         findings.require_version(types::ClusterVersion::V16, route, feature);
         if !(has_explicit_paths(first) && has_explicit_paths(route)) {
-            findings.error(route.leaf_problem(
-                &SERVICE_NAME,
-                format!(
-                    "service-route {} delivers this service already",
-                    first.key()
-                ),
-                "give each route a next-hop or a nat-target, or keep one route",
-            ));
+            let reason = format!(
+                "service-route {} delivers this service already",
+                first.key()
+            );
+            let next_step = "give each route a next-hop or a nat-target, or keep one route";
+            findings.error(route.leaf_problem(&SERVICE_NAME, reason, next_step));
         }
     }
 }
@@ -177,11 +174,8 @@ fn warn_of_missing_gateway(
     };
     let is_unreachable = |prefix: &&IpNet| {
         let v4 = prefix.addr().is_ipv4();
-        let mut gateways = interface
-            .addresses
-            .iter()
-            .filter_map(|it| it.gateway)
-            .chain(hop.peek(&GATEWAY_IP));
+        let gateways = interface.addresses.iter().filter_map(|it| it.gateway);
+        let mut gateways = gateways.chain(hop.peek(&GATEWAY_IP));
         let mut subnets = interface.addresses.iter().filter_map(|it| it.subnet);
         let has_gateway = gateways.any(|it| it.is_ipv4() == v4)
             || (v4 && super::dhcp::is_client(interface.block));
@@ -205,7 +199,7 @@ fn warn_of_missing_gateway(
 /// Checks that each route of `service` can carry one of its address families, and that each family has a route.
 fn check_families(
     router: &Router<'_>,
-    deliveries: &[&Block],
+    routes: &[&Block],
     service: &Block,
     findings: &mut Findings,
 ) {
@@ -214,7 +208,7 @@ fn check_families(
         Some(target) => target.is_ipv4() == v4,
         None => prefixes.iter().any(|prefix| prefix.addr().is_ipv4() == v4),
     };
-    let hops: Vec<_> = deliveries
+    let hops: Vec<_> = routes
         .iter()
         .flat_map(|route| route.blocks(&NEXT_HOP).map(move |hop| (*route, hop)))
         .filter_map(|(route, hop)| {
@@ -223,7 +217,7 @@ fn check_families(
         })
         .collect();
     for (v4, family) in [(true, "IPv4"), (false, "IPv6")] {
-        let has_route = deliveries.len() > 1 && hops.iter().any(|(_, _, it)| has_family(it, v4));
+        let has_route = routes.len() > 1 && hops.iter().any(|(_, _, it)| has_family(it, v4));
         for (route, hop, interface) in &hops {
             let is_single_stack = has_route && offers(route, !v4) && has_family(interface, !v4);
             if offers(route, v4) && !has_family(interface, v4) && !is_single_stack {
@@ -274,11 +268,10 @@ fn check_other_half(hop: &Block, half: &Interface<'_>, hops: &[&Block], findings
         Some(other) => {
             for leaf in [&GATEWAY_IP, &HOP_POOL] {
                 if !crate::value::has_same_value(hop, other, leaf) {
-                    findings.error(hop.leaf_problem(
-                        leaf,
-                        format!("the next-hop of node {} has a different value", half.node),
-                        "type the same for both halves of a shared interface",
-                    ));
+                    let reason =
+                        format!("the next-hop of node {} has a different value", half.node);
+                    let next_step = "type the same for both halves of a shared interface";
+                    findings.error(hop.leaf_problem(leaf, reason, next_step));
                 }
             }
         }
@@ -290,10 +283,7 @@ fn warn_of_unused_gateways(
     egress_interfaces: &[&Block],
     findings: &mut Findings,
 ) {
-    let egress_interfaces: BTreeSet<_> = egress_interfaces
-        .iter()
-        .map(|it| it.path.as_str())
-        .collect();
+    let egress_paths: BTreeSet<&str> = egress_interfaces.iter().map(|it| &*it.path).collect();
     // Replies of inbound sessions use the gateway.
     let mut service_routes = router.block.blocks(&SERVICE_ROUTE);
     let has_inbound_nat = service_routes.any(|it| it.has(&NAT_TARGET))
@@ -310,14 +300,13 @@ fn warn_of_unused_gateways(
                 .addresses
                 .iter()
                 .any(|it| it.block.block(&ADDRESS_HOST_SERVICE).is_some())
-            || egress_interfaces.contains(interface.block.path.as_str());
+            || egress_paths.contains(interface.block.path.as_str());
         for address in &interface.addresses {
             if !used && address.gateway.is_some() {
-                findings.warning(address.block.leaf_problem(
-                    &GATEWAY,
-                    "it has no effect: no service-route has a next-hop through this interface",
-                    "add a next-hop or a static-route, or remove the gateway",
-                ));
+                let reason =
+                    "it has no effect: no service-route has a next-hop through this interface";
+                let next_step = "add a next-hop or a static-route, or remove the gateway";
+                findings.warning(address.block.leaf_problem(&GATEWAY, reason, next_step));
             }
         }
     }

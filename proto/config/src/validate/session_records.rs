@@ -10,24 +10,22 @@ use crate::schema::session_records::{ADDRESS, IPFIX_COLLECTOR, SYSLOG_COLLECTOR}
 const MAX_COLLECTORS: usize = 8;
 
 pub(super) fn check_collectors(authority: &Block, findings: &mut Findings) {
-    let collectors = authority
-        .blocks(&IPFIX_COLLECTOR)
-        .chain(authority.blocks(&SYSLOG_COLLECTOR));
+    let ipfix = authority.blocks(&IPFIX_COLLECTOR);
+    let collectors = ipfix.chain(authority.blocks(&SYSLOG_COLLECTOR));
     for (index, collector) in collectors.enumerate() {
         if index == MAX_COLLECTORS {
-            findings.error(collector.block_problem(
-                format!("there are more than {MAX_COLLECTORS} collectors of session records"),
-                "delete an ipfix-collector or a syslog-collector",
-            ));
+            let reason =
+                format!("there are more than {MAX_COLLECTORS} collectors of session records");
+            let next_step = "delete an ipfix-collector or a syslog-collector";
+            findings.error(collector.block_problem(reason, next_step));
         }
         let address: Option<IpAddr> = collector.peek(&ADDRESS);
         if address
             .is_some_and(|it| it.is_unspecified() || it.is_multicast() || it == Ipv4Addr::BROADCAST)
         {
-            findings.error(collector.block_problem(
-                "its ip-address is not a unicast address",
-                "type the address of one host",
-            ));
+            let reason = "its ip-address is not a unicast address";
+            let next_step = "type the address of one host";
+            findings.error(collector.block_problem(reason, next_step));
         }
     }
 }

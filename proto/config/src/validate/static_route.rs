@@ -20,10 +20,9 @@ pub(super) fn check_static_routes(router: &Router<'_>, findings: &mut Findings) 
         let mut seen: BTreeSet<Vec<String>> = BTreeSet::new();
         for route in routing.blocks(&STATIC_ROUTE) {
             if !seen.insert(canonical_keys(route)) {
-                findings.error(route.block_problem(
-                    "another static-route has the same prefix and distance",
-                    "keep one of the two, or give them different distances",
-                ));
+                let reason = "another static-route has the same prefix and distance";
+                let next_step = "keep one of the two, or give them different distances";
+                findings.error(route.block_problem(reason, next_step));
             }
             check_route(router, route, findings);
         }
@@ -103,14 +102,12 @@ fn check_gateway(router: &Router<'_>, route: &Block, next_hop: IpAddr, findings:
         return;
     }
     for node in unable {
-        findings.warning(route.leaf_problem(
-            &STATIC_NEXT_HOP,
-            format!(
-                "node {} has no interface in its subnet, so it lacks this route",
-                node.name
-            ),
-            "give both nodes an interface there, if both are to have the route",
-        ));
+        let reason = format!(
+            "node {} has no interface in its subnet, so it lacks this route",
+            node.name
+        );
+        let next_step = "give both nodes an interface there, if both are to have the route";
+        findings.warning(route.leaf_problem(&STATIC_NEXT_HOP, reason, next_step));
     }
 }
 
@@ -135,12 +132,11 @@ fn check_on_link(router: &Router<'_>, route: &Block, findings: &mut Findings) {
     }
     let is_missing = |node: &&Node<'_>| !nodes.contains(&node.name);
     for node in router.nodes.iter().filter(is_missing) {
-        findings.warning(route.block_problem(
-            format!(
-                "node {} has no interface for it, so it lacks this route",
-                node.name
-            ),
-            format!("add next-hop-interface {} with an interface", node.name),
-        ));
+        let reason = format!(
+            "node {} has no interface for it, so it lacks this route",
+            node.name
+        );
+        let next_step = format!("add next-hop-interface {} with an interface", node.name);
+        findings.warning(route.block_problem(reason, next_step));
     }
 }

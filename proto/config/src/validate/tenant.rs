@@ -17,7 +17,7 @@ pub(super) fn check_tenants(authority: &Block, routers: &[Router<'_>], findings:
     let members = || {
         authority
             .blocks(&TENANT)
-            .flat_map(|tenant| tenant.blocks(&TENANT_MEMBER))
+            .flat_map(|it| it.blocks(&TENANT_MEMBER))
     };
     let wanted: BTreeSet<&str> = members().map(Block::key).collect();
     let interfaces = || routers.iter().flat_map(Router::interfaces);
@@ -27,11 +27,10 @@ pub(super) fn check_tenants(authority: &Block, routers: &[Router<'_>], findings:
         .collect();
 
     for member in members().filter(|member| !offered.contains(member.key())) {
-        findings.error(member.leaf_problem(
-            &MEMBER_NEIGHBORHOOD,
-            "no network-interface is in this neighborhood, so the member matches no traffic",
-            "add neighborhood to the relevant network-interfaces",
-        ));
+        let reason =
+            "no network-interface is in this neighborhood, so the member matches no traffic";
+        let next_step = "add neighborhood to the relevant network-interfaces";
+        findings.error(member.leaf_problem(&MEMBER_NEIGHBORHOOD, reason, next_step));
     }
     check_duplicate_members(authority, findings);
     for interface in interfaces() {
@@ -47,10 +46,9 @@ fn check_duplicate_members(authority: &Block, findings: &mut Findings) {
             for prefix in member.peek_all::<IpNet>(&MEMBER_ADDRESS) {
                 let first = *claims.entry((member.key(), prefix)).or_insert(tenant.key());
                 if first != tenant.key() {
-                    findings.error(member.block_problem(
-                        format!("{prefix} is a member of tenant {first} already"),
-                        "remove it from one of the two tenants",
-                    ));
+                    let reason = format!("{prefix} is a member of tenant {first} already");
+                    let next_step = "remove it from one of the two tenants";
+                    findings.error(member.block_problem(reason, next_step));
                 }
             }
         }
@@ -63,7 +61,7 @@ fn check_interface(
     wanted: &BTreeSet<&str>,
     findings: &mut Findings,
 ) {
-    let tenant = interface.block.leaf_values(&INTERFACE_TENANT).next();
+    let tenant = interface.block.first_value(&INTERFACE_TENANT);
     if let Some(tenant) = tenant
         && !tenants.contains(tenant.text.as_str())
     {
@@ -77,15 +75,13 @@ fn check_interface(
     let has_peers = interface.block.has(&INTER_ROUTER_SECURITY);
     for neighborhood in interface.block.blocks(&NEIGHBORHOOD).filter(|_| !has_peers) {
         if tenant.is_some() {
-            findings.warning(neighborhood.block_problem(
-                "it has no effect: the network-interface names its tenant itself",
-                "remove the neighborhood or the tenant",
-            ));
+            let reason = "it has no effect: the network-interface names its tenant itself";
+            let next_step = "remove the neighborhood or the tenant";
+            findings.warning(neighborhood.block_problem(reason, next_step));
         } else if !wanted.contains(neighborhood.key()) {
-            findings.warning(neighborhood.block_problem(
-                "it has no effect: no tenant has a member in this neighborhood",
-                "add a member to a tenant, or remove the neighborhood",
-            ));
+            let reason = "it has no effect: no tenant has a member in this neighborhood";
+            let next_step = "add a member to a tenant, or remove the neighborhood";
+            findings.warning(neighborhood.block_problem(reason, next_step));
         }
     }
 }

@@ -30,10 +30,9 @@ pub(super) fn check_tracking(
     findings: &mut Findings,
 ) {
     for tracked in group.blocks(&TRACK).skip(MAX_TRACKED_HOSTS) {
-        findings.error(tracked.block_problem(
-            format!("a redundancy-group tracks {MAX_TRACKED_HOSTS} neighbours at most"),
-            "keep those without which the site has no connection",
-        ));
+        let reason = format!("a redundancy-group tracks {MAX_TRACKED_HOSTS} neighbours at most");
+        let next_step = "keep those without which the site has no connection";
+        findings.error(tracked.block_problem(reason, next_step));
     }
     let mut seen = BTreeSet::new();
     for tracked in group.blocks(&TRACK) {
@@ -81,10 +80,10 @@ fn check_preemption(
         .or_else(|| group.block(&TRACK_PROCESS));
     if let Some(first) = first.filter(|_| router.nodes.len() == 1 && !members.iter().any(preempts))
     {
-        findings.warning(first.block_problem(
-            "between two routers a lower priority moves the role only to one that preempts",
-            "set preempt true, on both",
-        ));
+        let reason =
+            "between two routers a lower priority moves the role only to one that preempts";
+        let next_step = "set preempt true, on both";
+        findings.warning(first.block_problem(reason, next_step));
     }
 }
 
@@ -141,10 +140,9 @@ fn check_inter_node_bfd(
             "track the other router's own address instead, with other-router true and bfd",
         ));
     } else if !members.iter().all(has_own_address) {
-        findings.error(bfd.block_problem(
-            "a member has no address of its own to send from",
-            "give each one a utility-ip-address",
-        ));
+        let reason = "a member has no address of its own to send from";
+        let next_step = "give each one a utility-ip-address";
+        findings.error(bfd.block_problem(reason, next_step));
     }
 }
 
@@ -275,22 +273,19 @@ fn check_weights(group: &Block, members: &[&Device<'_>], findings: &mut Findings
     let Some(sum) = weighted_entries(group).map(weight).sum::<Option<u32>>() else {
         return;
     };
-    let priorities = members
-        .iter()
-        .filter_map(|device| device.vrrp?.peek(&PRIORITY));
-    let (lowest, highest) = priorities.fold((u8::MAX, 0), |(lowest, highest), one: u8| {
-        (lowest.min(one), highest.max(one))
-    });
+    let priority = |device: &&Device<'_>| device.vrrp?.peek::<u8>(&PRIORITY);
+    let priorities = members.iter().filter_map(priority);
+    let lowest = priorities.clone().min().unwrap_or_default();
+    let highest = priorities.max().unwrap_or_default();
     let difference = u32::from(highest.saturating_sub(lowest));
     if let Some((first, _)) = weighted_entries(group).next()
         && sum <= difference
     {
-        findings.warning(first.block_problem(
-            format!(
-                "all weights together are {sum}, and the priorities of the nodes differ by {difference}: \
+        let reason = format!(
+            "all weights together are {sum}, and the priorities of the nodes differ by {difference}: \
                  tracking can never cause a switchover"
-            ),
-            "give the neighbours more weight than that",
-        ));
+        );
+        let next_step = "give the neighbours more weight than that";
+        findings.warning(first.block_problem(reason, next_step));
     }
 }

@@ -16,9 +16,10 @@ use crate::schema::interface::{
     IP_ADDRESS, NETWORK_INTERFACE, PREFIX_LENGTH, UTILITY_IP_ADDRESS, VLAN, VRID, VRRP,
     VRRP_ENABLED, VRRP_VLAN,
 };
-use crate::schema::node::NODE;
+use crate::schema::node::{MIRROR, NODE};
 use crate::schema::router::ROUTER;
-use crate::valid::NodeInterface;
+use crate::schema::routing::{HA, HA_ROUTING, ROUTING_PLACEMENT};
+use crate::valid::{NodeInterface, RoutingPlacement};
 
 pub(super) struct Router<'a> {
     pub(super) block: &'a Block,
@@ -55,6 +56,7 @@ pub(super) struct Interface<'a> {
     pub(super) block: &'a Block,
     pub(super) node: &'a str,
     pub(super) name: &'a str,
+    /// The global interface ID (`global-id`).
     pub(super) giid: Option<u16>,
     pub(super) vlan: Option<u16>,
     pub(super) shared: bool,
@@ -94,10 +96,8 @@ fn node_view(block: &Block) -> Node<'_> {
             index.vrids.entry(vrid).or_default().push(outer);
         }
         for (inner, interface) in device.interfaces.iter().enumerate() {
-            index
-                .interfaces
-                .entry(interface.name)
-                .or_insert((outer, inner));
+            let entry = index.interfaces.entry(interface.name);
+            entry.or_insert((outer, inner));
         }
     }
     Node {
@@ -133,9 +133,7 @@ fn device_view<'a>(block: &'a Block, node: &'a str) -> Device<'a> {
 
 /// Whether a device-interface has `type host`.
 pub(super) fn is_host(device: &Block) -> bool {
-    device
-        .leaf_values(&DEVICE_TYPE)
-        .any(|word| word.text == "host")
+    device.texts(&DEVICE_TYPE).any(|it| it == "host")
 }
 
 fn address_view(block: &Block) -> Address<'_> {
@@ -181,6 +179,23 @@ impl<'a> Router<'a> {
                 .device(device.name)
                 .filter(|it| it.vrid() == Some(vrid)),
         }
+    }
+
+    /// The device that `interface` is on.
+    pub(super) fn device_of(&self, interface: &Interface<'_>) -> Option<&Device<'a>> {
+        let is_it = |it: &Interface<'_>| core::ptr::eq(it.block, interface.block);
+        self.devices().find(|it| it.interfaces.iter().any(is_it))
+    }
+
+    /// Whether the node `name` copies its settings from the other node with the `mirror` leaf.
+    pub(super) fn is_mirror(&self, name: &str) -> bool {
+        self.node(name).is_some_and(|node| node.block.has(&MIRROR))
+    }
+
+    /// Which nodes run the routing protocols; `None` if the setting is invalid.
+    pub(super) fn routing_placement(&self) -> Option<RoutingPlacement> {
+        let ha = self.block.within(&HA).within(&HA_ROUTING);
+        ha.peek(&ROUTING_PLACEMENT)
     }
 
     pub(super) fn has_own_address(&self, ip: IpAddr) -> bool {
@@ -234,12 +249,10 @@ impl<'a> Device<'a> {
     pub(super) fn advertising_interface(&self) -> Option<&Interface<'a>> {
         let named: Option<u16> = self.vrrp?.peek(&VRRP_VLAN);
         let lowest = |can_send: fn(&Address<'_>) -> bool| {
-            self.interfaces
-                .iter()
-                .filter(|it| {
-                    (named.is_none() || named == it.vlan) && it.addresses.iter().any(can_send)
-                })
-                .min_by_key(|it| it.vlan)
+            let interfaces = self.interfaces.iter();
+            let allowed = interfaces.filter(|it| named.is_none() || named == it.vlan);
+            let usable = allowed.filter(|it| it.addresses.iter().any(can_send));
+            usable.min_by_key(|it| it.vlan)
         };
         lowest(|it| it.block.has(&UTILITY_IP_ADDRESS))
             .or_else(|| lowest(|it| it.ip.is_some_and(|ip| ip.is_ipv6())))
@@ -275,11 +288,8 @@ impl Interface<'_> {
 
     /// Whether an address of this interface in the subnet of `neighbour` is only virtual, without a utility address.
     pub(super) fn lacks_utility_address(&self, neighbour: IpAddr) -> bool {
-        let mut here = self.addresses.iter().filter(|address| {
-            let subnet = address.subnet;
-            subnet.is_some_and(|subnet| subnet.contains(&neighbour))
-        });
-        here.any(|address| address.utility.is_none())
+        let mut virtual_only = self.addresses.iter().filter(|it| it.utility.is_none());
+        virtual_only.any(|it| it.subnet.is_some_and(|subnet| subnet.contains(&neighbour)))
     }
 
     /// Whether `ip` is an address or utility address of this interface.
@@ -289,12 +299,13 @@ impl Interface<'_> {
             .any(|address| address.ip == Some(ip) || address.utility == Some(ip))
     }
 
-    /// The reference to this interface in the validated configuration.
-    pub(super) fn to_node_interface(&self) -> Option<NodeInterface> {
-        Some(NodeInterface {
+    /// The interface's node, name and global ID, by which the validated configuration refers to it.
+    pub(super) fn to_node_interface(&self) -> Result<NodeInterface, Problem> {
+        let missing = || self.block.missing_leaf_problem(&GLOBAL_ID);
+        Ok(NodeInterface {
             node: self.node.into(),
-            interface: self.block.peek(&NAME)?,
-            giid: types::Giid(self.giid?),
+            interface: self.block.peek(&NAME).ok_or_else(missing)?,
+            giid: types::Giid(self.giid.ok_or_else(missing)?),
         })
     }
 }
@@ -306,7 +317,7 @@ impl<'a> Router<'a> {
         block: &Block,
         leaf: &'static Leaf,
     ) -> Result<&Node<'a>, Problem> {
-        let name = block.leaf_values(leaf).next();
+        let name = block.first_value(leaf);
         name.and_then(|name| self.node(&name.text)).ok_or_else(|| {
             block.unknown_reference(leaf, "node", self.nodes.iter().map(|node| node.name))
         })
@@ -320,7 +331,7 @@ impl<'a> Router<'a> {
         interface: &'static Leaf,
     ) -> Result<&Interface<'a>, Problem> {
         let node = self.named_node(block, node)?;
-        let name = block.leaf_values(interface).next();
+        let name = block.first_value(interface);
         name.and_then(|name| node.interface(&name.text))
             .ok_or_else(|| {
                 let known = node.interfaces().map(|interface| interface.name);

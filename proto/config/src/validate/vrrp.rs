@@ -9,7 +9,6 @@ use crate::findings::Findings;
 use crate::schema::interface::{
     ACCEPT_MODE, PEER_ADDRESS, PRIORITY, UNICAST_PEER, VRRP, VRRP_VLAN,
 };
-use crate::schema::node::MIRROR;
 use crate::schema::router::REDUNDANCY_GROUP;
 use crate::valid::Vrrp;
 
@@ -27,10 +26,9 @@ pub(super) fn check_vrrp(router: &Router<'_>, findings: &mut Findings) {
             check_unicast_peer(device, peer, findings);
         }
         if let Some(peer) = vrrp.blocks(&UNICAST_PEER).nth(MAX_UNICAST_PEERS) {
-            findings.error(peer.block_problem(
-                format!("a virtual router has {MAX_UNICAST_PEERS} unicast peers at most"),
-                "keep those that can take its addresses over",
-            ));
+            let reason = format!("a virtual router has {MAX_UNICAST_PEERS} unicast peers at most");
+            let next_step = "keep those that can take its addresses over";
+            findings.error(peer.block_problem(reason, next_step));
         }
         if let Some(half) = router.peer_device(device) {
             check_other_node_is_peer(vrrp, half, findings);
@@ -50,14 +48,12 @@ fn check_vlan(device: &Device<'_>, vrrp: &Block, findings: &mut Findings) {
             "name one of the port's VLANs",
         )),
         Some(interface) if device.advertising_interface().is_none() => {
-            findings.error(vrrp.leaf_problem(
-                &VRRP_VLAN,
-                format!(
-                    "network-interface {} has no source address for advertisements",
-                    interface.name
-                ),
-                "give it a utility-ip-address on each node, or remove this setting",
-            ));
+            let reason = format!(
+                "network-interface {} has no source address for advertisements",
+                interface.name
+            );
+            let next_step = "give it a utility-ip-address on each node, or remove this setting";
+            findings.error(vrrp.leaf_problem(&VRRP_VLAN, reason, next_step));
         }
         Some(_) => {}
     }
@@ -71,25 +67,21 @@ fn check_halves_agree(
     findings: &mut Findings,
 ) {
     let (vrrp, other) = (device.block.within(&VRRP), half.block.within(&VRRP));
-    if let Some((ours, theirs)) = device
-        .advertising_interface()
-        .zip(half.advertising_interface())
+    if let Some(ours) = device.advertising_interface()
+        && let Some(theirs) = half.advertising_interface()
         && ours.name > theirs.name
         && device.interfaces.len() > 1
         && !vrrp.has(&VRRP_VLAN)
         && !other.has(&VRRP_VLAN)
     {
-        findings.error(vrrp.block_problem(
-            format!(
-                "it would advertise on {}, and node {} on {}",
-                ours.name, half.node, theirs.name
-            ),
-            "set vrrp vlan",
-        ));
+        let reason = format!(
+            "it would advertise on {}, and node {} on {}",
+            ours.name, half.node, theirs.name
+        );
+        let next_step = "set vrrp vlan";
+        findings.error(vrrp.block_problem(reason, next_step));
     }
-    let is_mirror = router
-        .node(device.node)
-        .is_some_and(|node| node.block.has(&MIRROR));
+    let is_mirror = router.is_mirror(device.node);
     if is_mirror && other.block(&UNICAST_PEER).is_some() && vrrp.block(&UNICAST_PEER).is_none() {
         findings.error(vrrp.block_problem(
             "mirror does not copy unicast peers",
@@ -106,11 +98,10 @@ fn check_halves_agree(
 fn check_address_owner(router: &Router<'_>, vrrp: &Block, findings: &mut Findings) {
     let mut groups = router.block.blocks(&REDUNDANCY_GROUP);
     if router.nodes.len() > 1 {
-        findings.error(vrrp.leaf_problem(
-            &PRIORITY,
-            "an owner takes the role as soon as it runs, before it has the other node's sessions",
-            "type 254 or less, and give the group a revert policy",
-        ));
+        let reason =
+            "an owner takes the role as soon as it runs, before it has the other node's sessions";
+        let next_step = "type 254 or less, and give the group a revert policy";
+        findings.error(vrrp.leaf_problem(&PRIORITY, reason, next_step));
     } else if groups.any(|group| super::tracking::weighted_entries(group).next().is_some()) {
         let reason = "nothing that is tracked may lower an owner's priority";
         let next_step = "type 254 or less with preempt true, or track nothing";
@@ -129,17 +120,12 @@ fn check_unicast_peer(device: &Device<'_>, peer: &Block, findings: &mut Findings
     ) else {
         return;
     };
+    let mut interfaces = device.interfaces.iter();
     let (reason, next_step) = match interface.subnet_of(address) {
-        None if device
-            .interfaces
-            .iter()
-            .any(|it| it.subnet_of(address).is_some()) =>
-        {
-            (
-                "it is not in the VLAN that carries the advertisements",
-                "set vrrp vlan to the peer's VLAN",
-            )
-        }
+        None if interfaces.any(|it| it.subnet_of(address).is_some()) => (
+            "it is not in the VLAN that carries the advertisements",
+            "set vrrp vlan to the peer's VLAN",
+        ),
         None => (
             "it is in no subnet of this port, and advertisements are not routed",
             "type the other router's address on this link",
@@ -164,10 +150,7 @@ fn check_other_node_is_peer(vrrp: &Block, half: &Device<'_>, findings: &mut Find
         .filter_map(|peer| peer.peek(&PEER_ADDRESS));
     let (v4, v6): (Vec<IpAddr>, Vec<IpAddr>) = peers.partition(IpAddr::is_ipv4);
     for (family, peers) in [("IPv4", v4), ("IPv6", v6)] {
-        let addresses = half
-            .interfaces
-            .iter()
-            .flat_map(|interface| &interface.addresses);
+        let addresses = half.interfaces.iter().flat_map(|it| &it.addresses);
         let mut own = addresses.filter_map(|address| address.utility);
         if !peers.is_empty() && !own.any(|own| peers.contains(&own)) {
             findings.error(vrrp.block_problem(

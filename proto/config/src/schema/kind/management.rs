@@ -3,17 +3,13 @@
 use types::retention::parse_duration;
 use types::stat::Metric;
 
-use super::InvalidValue;
+use super::{InvalidValue, require};
 use crate::text;
 
 pub(super) fn check_duration(text: &str) -> Result<(), InvalidValue> {
-    let fault = || {
-        InvalidValue::new(
-            "it is not a duration",
-            "type a number with s, m, h or d, such as 5m",
-        )
-    };
-    parse_duration(text).map(drop).ok_or_else(fault)
+    let is_duration = parse_duration(text).is_some();
+    let next_step = "type a number with s, m, h or d, such as 5m";
+    require(is_duration, "it is not a duration", next_step)
 }
 
 pub(super) fn check_metric(text: &str) -> Result<(), InvalidValue> {
@@ -35,21 +31,15 @@ pub(super) fn check_metric(text: &str) -> Result<(), InvalidValue> {
 }
 
 pub(super) fn check_text(text: &str) -> Result<(), InvalidValue> {
-    if text.contains(char::is_control) {
-        return Err(InvalidValue::new(
-            "it has a control character",
-            "type one plain line",
-        ));
-    }
-    Ok(())
+    let is_plain = !text.contains(char::is_control);
+    let reason = "it has a control character";
+    require(is_plain, reason, "type one plain line")
 }
 
 pub(super) fn check_pattern(text: &str) -> Result<(), InvalidValue> {
     regex_lite::Regex::new(text).map(drop).map_err(|error| {
-        InvalidValue::new(
-            format!("it is not a regular expression ({error})"),
-            "type one such as 'wan|lan'",
-        )
+        let reason = format!("it is not a regular expression ({error})");
+        InvalidValue::new(reason, "type one such as 'wan|lan'")
     })
 }
 
@@ -72,55 +62,41 @@ pub(super) fn check_origin(text: &str) -> Result<(), InvalidValue> {
             Some((host, port)) if !rest.ends_with(']') => (host, port),
             Some(_) | None => (rest, "1"),
         };
-        let is_name = !host.is_empty()
-            && host
-                .bytes()
-                .all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));
-        let literal = host
-            .strip_prefix('[')
-            .and_then(|host| host.strip_suffix(']'));
+        let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || b".-".contains(&byte);
+        let is_name = !host.is_empty() && host.bytes().all(is_name_byte);
+        let literal = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+        let number = port.parse::<std::num::NonZeroU16>();
         (is_name || literal.is_some_and(|ip| ip.parse::<std::net::Ipv6Addr>().is_ok()))
-            && port
-                .parse::<std::num::NonZeroU16>()
-                .is_ok_and(|number| number.to_string() == port)
+            && number.is_ok_and(|number| number.to_string() == port)
     };
     let rest = text
         .strip_prefix("https://")
         .or(text.strip_prefix("http://"));
-    if rest.is_some_and(is_origin) {
-        return Ok(());
-    }
-    Err(InvalidValue::new(
-        "it is not a URL that ends with its host or port",
-        "type one such as https://noc.example:8443",
-    ))
+    let is_valid = rest.is_some_and(is_origin);
+    let reason = "it is not a URL that ends with its host or port";
+    let next_step = "type one such as https://noc.example:8443";
+    require(is_valid, reason, next_step)
 }
 
 pub(super) fn check_url(text: &str) -> Result<(), InvalidValue> {
-    let path_start = text
-        .match_indices('/')
-        .nth(2)
-        .map_or(text.len(), |(at, _)| at);
-    let (origin, path) = text.split_at(path_start);
-    if check_origin(origin).is_ok() && path.len() <= 255 && path.bytes().all(is_path_byte) {
-        return Ok(());
-    }
-    Err(InvalidValue::new(
-        "it is not an http or https URL without a user name or query",
-        "type one such as https://noc.example:9090/api/v1/otlp",
-    ))
+    let third_slash = text.match_indices('/').nth(2);
+    let (origin, path) = text.split_at(third_slash.map_or(text.len(), |(at, _)| at));
+    let is_valid =
+        check_origin(origin).is_ok() && path.len() <= 255 && path.bytes().all(is_path_byte);
+    let reason = "it is not an http or https URL without a user name or query";
+    let next_step = "type one such as https://noc.example:9090/api/v1/otlp";
+    require(is_valid, reason, next_step)
 }
 
 pub(super) fn check_url_with_query(text: &str) -> Result<(), InvalidValue> {
     let (url, query) = text.split_once('?').unwrap_or((text, ""));
     let is_allowed = |byte| is_path_byte(byte) || b"?[]".contains(&byte);
-    if check_url(url).is_ok() && query.len() <= 1_024 && query.bytes().all(is_allowed) {
-        return Ok(());
-    }
-    Err(InvalidValue::new(
+    let is_valid = check_url(url).is_ok() && query.len() <= 1_024 && query.bytes().all(is_allowed);
+    require(
+        is_valid,
         "it is not an http or https URL without a user name or fragment",
         "type one such as https://lists.example/drop.txt, with at most 255 characters of path and 1024 of query",
-    ))
+    )
 }
 
 /// Whether RFC 3986 allows `byte` in a URL path.
@@ -129,14 +105,9 @@ fn is_path_byte(byte: u8) -> bool {
 }
 
 pub(super) fn check_credential(text: &str) -> Result<(), InvalidValue> {
-    let is_printable = text
-        .bytes()
-        .all(|byte| byte.is_ascii_graphic() || byte == b' ');
-    if is_printable && !text.is_empty() && text.trim() == text {
-        return Ok(());
-    }
-    Err(InvalidValue::new(
-        "it cannot be the value of a header",
-        "type printable ASCII, with no space at either end",
-    ))
+    let is_printable = text.bytes().all(|it| it.is_ascii_graphic() || it == b' ');
+    let is_valid = is_printable && !text.is_empty() && text.trim() == text;
+    let reason = "it cannot be the value of a header";
+    let next_step = "type printable ASCII, with no space at either end";
+    require(is_valid, reason, next_step)
 }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use types::{Name, Protocol};
 
-use super::{InvalidValue, check_name, check_prefix};
+use super::{InvalidValue, check_name, check_prefix, require};
 use crate::text;
 use crate::valid::{Addresses, IcmpType, IpProtocol, PortRange, Ports, Term};
 
@@ -70,6 +70,10 @@ impl TermKind {
             Some(rest) => self.normalize(rest).map(|it| format!("!{it}")),
             None => self.normalize(text),
         }
+    }
+
+    fn unknown_value(self, reason: &str) -> InvalidValue {
+        InvalidValue::new(reason, format!("type one of {}", self.describe()))
     }
 
     pub(super) fn describe(self) -> String {
@@ -157,30 +161,17 @@ impl ParseCondition for Ports {
 impl ParseCondition for IpProtocol {
     fn parse(text: &str) -> Result<Self, InvalidValue> {
         let numbered = parse_decimal(text).filter(|it| (1..=254).contains(it));
-        find_keyword(&Self::NAMES, text)
-            .or(numbered.map(|it| Self::Number(Protocol(it))))
-            .ok_or_else(|| {
-                InvalidValue::new(
-                    "it is not an IP protocol",
-                    format!("type one of {}", TermKind::Protocol.describe()),
-                )
-            })
+        let numbered = numbered.map(|it| Self::Number(Protocol(it)));
+        let found = find_keyword(&Self::NAMES, text).or(numbered);
+        found.ok_or_else(|| TermKind::Protocol.unknown_value("it is not an IP protocol"))
     }
 }
 
 impl ParseCondition for IcmpType {
     fn parse(text: &str) -> Result<Self, InvalidValue> {
-        find_keyword(&Self::NAMES, text)
-            .or(parse_decimal(text).map(|it| Self {
-                v4: Some(it),
-                v6: Some(it),
-            }))
-            .ok_or_else(|| {
-                InvalidValue::new(
-                    "it is not an ICMP type",
-                    format!("type one of {}", TermKind::IcmpType.describe()),
-                )
-            })
+        let numbered = parse_decimal(text).map(|it| Self::new(Some(it), it));
+        let found = find_keyword(&Self::NAMES, text).or(numbered);
+        found.ok_or_else(|| TermKind::IcmpType.unknown_value("it is not an ICMP type"))
     }
 }
 
@@ -194,19 +185,14 @@ pub(crate) fn parse_set_name(text: &str) -> Option<Name> {
 /// Checks that `text` is a DNS name (RFC 1123 §2.1), with an optional trailing dot.
 pub(super) fn check_host_name(text: &str) -> Result<(), InvalidValue> {
     let name = text.strip_suffix('.').unwrap_or(text);
-    let is_label = |label: &str| {
-        (1..=63).contains(&label.len())
-            && label
-                .bytes()
-                .all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it))
-    };
-    if name.len() <= 253 && name.split('.').all(is_label) && name.parse::<IpAddr>().is_err() {
-        return Ok(());
-    }
-    Err(InvalidValue::new(
-        "it is not a DNS name",
-        "type one such as updates.example.com, without wildcards",
-    ))
+    let is_label_byte = |it: u8| it.is_ascii_alphanumeric() || b"-_".contains(&it);
+    let is_label =
+        |label: &str| (1..=63).contains(&label.len()) && label.bytes().all(is_label_byte);
+    let is_valid =
+        name.len() <= 253 && name.split('.').all(is_label) && name.parse::<IpAddr>().is_err();
+    let reason = "it is not a DNS name";
+    let next_step = "type one such as updates.example.com, without wildcards";
+    require(is_valid, reason, next_step)
 }
 
 fn parse_decimal<T: core::str::FromStr>(text: &str) -> Option<T> {

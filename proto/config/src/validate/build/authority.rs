@@ -12,6 +12,7 @@ use crate::schema::authority::{
     SERVICE_SCOPE, SERVICE_SOURCE_NAT, SESSION_TYPE, START_PORT, TENANT, TENANT_MEMBER,
     TENANT_NAME, TRANSPORT, TRANSPORT_STATE_ENFORCEMENT,
 };
+use crate::schema::multicast::SENDER_POLICY;
 use crate::schema::peer::SECURITY;
 use crate::schema::{ICMP_TIMEOUTS, ProtocolTimeouts, TCP_TIMEOUTS, UDP_TIMEOUTS};
 use crate::valid::{
@@ -25,7 +26,7 @@ pub(super) fn build_authority(block: &Block) -> Result<Authority, Problem> {
     let mut services = Vec::new();
     for service in block.blocks(&SERVICE) {
         if service.get(&SERVICE_ENABLED)? {
-            services.push(self::build_service(service, &policies)?);
+            services.push(build_service(service, &policies)?);
         }
     }
     Ok(Authority {
@@ -49,12 +50,12 @@ pub(super) fn build_authority(block: &Block) -> Result<Authority, Problem> {
     })
 }
 
-/// Applies `build` to every block, and stops at the first error.
-pub(super) fn build_all<'a, T>(
-    blocks: impl Iterator<Item = &'a Block>,
-    build: impl Fn(&'a Block) -> Result<T, Problem>,
+/// Applies `build` to every item, and stops at the first error.
+pub(super) fn build_all<I, T>(
+    items: impl Iterator<Item = I>,
+    build: impl Fn(I) -> Result<T, Problem>,
 ) -> Result<Vec<T>, Problem> {
-    blocks.map(build).collect()
+    items.map(build).collect()
 }
 
 fn build_tenant(block: &Block) -> Result<Tenant, Problem> {
@@ -95,10 +96,7 @@ fn build_service(block: &Block, policies: &[ServicePolicy]) -> Result<Service, P
         source_affinity: block.get(&crate::schema::service_path::SOURCE_AFFINITY)?,
         transports: build_transports(block)?,
         access: block.map_blocks(&ACCESS_POLICY, build_access_policy)?,
-        multicast_senders: block.map_blocks(
-            &crate::schema::multicast::SENDER_POLICY,
-            build_access_policy,
-        )?,
+        multicast_senders: block.map_blocks(&SENDER_POLICY, build_access_policy)?,
         source_nat: block.get(&SERVICE_SOURCE_NAT)?,
         security: block.find(&crate::schema::peer::SERVICE_SECURITY)?,
         transport_state_enforcement: enforcement

@@ -18,10 +18,8 @@ pub(super) fn host_services(interface: &Block) -> Result<Vec<HostService>, Probl
         let is_enabled: bool = block.get(&HOST_SERVICE_ENABLED)?;
         // A disabled entry on an address overrides an enabled entry on the interface, so it is kept.
         if is_enabled || address.is_some() {
-            let access = build_all(
-                block.blocks(&ACCESS_POLICY).filter(|_| is_enabled),
-                build_access_policy,
-            )?;
+            let policies = block.blocks(&ACCESS_POLICY).filter(|_| is_enabled);
+            let access = build_all(policies, build_access_policy)?;
             services.push(HostService {
                 kind,
                 address,

@@ -18,17 +18,12 @@ use crate::validate::view;
 
 pub(super) fn build_device(device: &view::Device<'_>) -> Result<DeviceInterface, Problem> {
     let block = device.block;
-    let peers = device
-        .vrrp
-        .iter()
-        .flat_map(|vrrp| vrrp.blocks(&UNICAST_PEER));
+    let peers = device.vrrp.iter().flat_map(|it| it.blocks(&UNICAST_PEER));
     let mut interface_name = block.get(&INTERFACE_NAME)?;
     let host = device.interfaces.first().filter(|it| it.is_host);
     let host_device = host.and_then(|it| it.giid).map(|giid| {
-        core::mem::replace(
-            &mut interface_name,
-            format!("{}{giid}", DeviceInterface::HOST_PREFIX),
-        )
+        let veth = format!("{}{giid}", DeviceInterface::HOST_PREFIX);
+        core::mem::replace(&mut interface_name, veth)
     });
     Ok(DeviceInterface {
         name: block.get(&NAME)?,

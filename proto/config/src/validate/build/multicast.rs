@@ -2,10 +2,11 @@
 
 use types::Giid;
 
-use super::router::to_node_interface;
 use crate::candidate::Block;
 use crate::problem::Problem;
-use crate::schema::multicast as schema;
+use crate::schema::multicast::{
+    self as schema, IGMP, IGMP_INTERFACE, IGMP_VERSION, MLD, MLD_INTERFACE, MLD_VERSION,
+};
 use crate::schema::router::HOP_INTERFACE;
 use crate::schema::routing::{HOP_INTERFACE_NODE, ROUTING};
 use crate::valid::{MembershipInterface, Pim, PimInterface};
@@ -16,22 +17,12 @@ pub(super) fn membership_interfaces(
 ) -> Result<Vec<MembershipInterface>, Problem> {
     let mut all = Vec::new();
     for (protocol, list, version, is_ipv6) in [
-        (
-            &schema::IGMP,
-            &schema::IGMP_INTERFACE,
-            &schema::IGMP_VERSION,
-            false,
-        ),
-        (
-            &schema::MLD,
-            &schema::MLD_INTERFACE,
-            &schema::MLD_VERSION,
-            true,
-        ),
+        (&IGMP, &IGMP_INTERFACE, &IGMP_VERSION, false),
+        (&MLD, &MLD_INTERFACE, &MLD_VERSION, true),
     ] {
         for entry in router.block.within(&ROUTING).within(protocol).blocks(list) {
             all.push(MembershipInterface {
-                giid: giid_of_entry(router, entry)?,
+                giid: interface_global_id(router, entry)?,
                 is_ipv6,
                 is_legacy: entry.get::<u8>(version)? == if is_ipv6 { 1 } else { 2 },
                 is_upstream: entry.get(&schema::UPSTREAM)?,
@@ -49,7 +40,7 @@ pub(super) fn build_pim(router: &Router<'_>, routing: &Block) -> Result<Option<P
     Ok(Some(Pim {
         interfaces: block.map_blocks(&schema::PIM_INTERFACE, |entry| {
             Ok(PimInterface {
-                giid: giid_of_entry(router, entry)?,
+                giid: interface_global_id(router, entry)?,
                 is_passive: entry.get(&schema::PASSIVE)?,
                 hello_interval_s: entry.get(&schema::HELLO_INTERVAL)?,
                 dr_priority: entry.get(&schema::DR_PRIORITY)?,
@@ -63,9 +54,7 @@ pub(super) fn build_pim(router: &Router<'_>, routing: &Block) -> Result<Option<P
     }))
 }
 
-fn giid_of_entry(router: &Router<'_>, entry: &Block) -> Result<Giid, Problem> {
-    Ok(
-        to_node_interface(router.named_interface(entry, &HOP_INTERFACE_NODE, &HOP_INTERFACE)?)?
-            .giid,
-    )
+fn interface_global_id(router: &Router<'_>, entry: &Block) -> Result<Giid, Problem> {
+    let interface = router.named_interface(entry, &HOP_INTERFACE_NODE, &HOP_INTERFACE)?;
+    Ok(interface.to_node_interface()?.giid)
 }

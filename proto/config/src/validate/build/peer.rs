@@ -4,7 +4,7 @@ use crate::candidate::Block;
 use crate::keyword::{HmacMode, RecoveryMode};
 use crate::problem::Problem;
 use crate::schema::authority::NAME;
-use crate::schema::interface::{GLOBAL_ID, IP_ADDRESS};
+use crate::schema::interface::IP_ADDRESS;
 use crate::schema::peer as schema;
 use crate::valid::{Adjacency, Bfd, PathLimits, PathPolicy, Secret, Security, SessionRecovery};
 use crate::validate::{peer, view};
@@ -71,14 +71,12 @@ fn build_adjacency(
     interface: &view::Interface<'_>,
     path: &peer::PeerPath<'_>,
 ) -> Result<Adjacency, Problem> {
-    let lacks = |leaf| interface.block.missing_leaf_problem(leaf);
-    let local = peer::local_waypoint(interface, path.remote).ok_or_else(|| lacks(&IP_ADDRESS))?;
+    let local = peer::local_waypoint(interface, path.remote)
+        .ok_or_else(|| interface.block.missing_leaf_problem(&IP_ADDRESS))?;
     let bfd = path.block.within(&schema::PATH_BFD);
     let ports = path.remote_block.within(&schema::WAYPOINT_PORTS);
     Ok(Adjacency {
-        via: interface
-            .to_node_interface()
-            .ok_or_else(|| lacks(&GLOBAL_ID))?,
+        via: interface.to_node_interface()?,
         peer: path.peer.into(),
         local: local.block.get(&IP_ADDRESS)?,
         remote: path.remote,

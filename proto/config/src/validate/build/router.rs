@@ -14,7 +14,6 @@ use crate::schema::condition::{
     TRACKED_NODE, WEIGHT,
 };
 use crate::schema::dhcp::{DNS, DNS_SERVER};
-use crate::schema::interface::GLOBAL_ID;
 use crate::schema::node::{SESSION_PROCESSOR_COUNT, SESSION_PROCESSOR_MODE, SESSION_SETUP_SCALING};
 use crate::schema::peer::{PEER_NAME, ROUTE_PEER};
 use crate::schema::router::{
@@ -29,8 +28,8 @@ use crate::schema::routing::{
     NEXT_HOP_TRACKED, RECURSIVE, ROUTING, STATIC_NEXT_HOP, STATIC_ROUTE,
 };
 use crate::valid::{
-    Bfd, Condition, Delivery, Member, NextHop, Node, NodeInterface, RedundancyGroup, Revert,
-    Router, ServiceRoute, SessionProcessors, StaticRoute, StaticTarget, TrackedHost,
+    Bfd, Condition, Delivery, Member, NextHop, Node, RedundancyGroup, Revert, Router, ServiceRoute,
+    SessionProcessors, StaticRoute, StaticTarget, TrackedHost,
 };
 use crate::validate::view;
 
@@ -46,10 +45,7 @@ pub(super) fn build_router<'a>(
             offered.insert(service.key());
         }
     }
-    let is_offered = |route: &&Block| {
-        let mut service = route.leaf_values(&SERVICE_NAME);
-        service.any(|name| offered.contains(name.text.as_str()))
-    };
+    let is_offered = |route: &&Block| route.texts(&SERVICE_NAME).any(|it| offered.contains(it));
     let routes = block.blocks(&SERVICE_ROUTE).filter(is_offered);
     let static_routes = block
         .blocks(&ROUTING)
@@ -71,11 +67,7 @@ pub(super) fn build_router<'a>(
         monitoring: monitoring::build_monitoring(authority, block)?,
         api: api::build_api(block)?,
         collector: super::telemetry::build_otlp_collector(block)?,
-        nodes: view
-            .nodes
-            .iter()
-            .map(build_node)
-            .collect::<Result<_, _>>()?,
+        nodes: build_all(view.nodes.iter(), build_node)?,
     })
 }
 
@@ -94,18 +86,14 @@ fn build_group(block: &Block) -> Result<RedundancyGroup, Problem> {
             http_path: tracked.find(&TRACK_HTTP_PATH)?,
             weight: tracked.get(&TRACK_WEIGHT)?,
             is_other_router: tracked.get(&TRACK_OTHER_ROUTER)?,
-            bfd: tracked.block(&BFD).map(build_bfd).transpose()?.flatten(),
+            bfd: build_bfd(tracked.block(&BFD))?,
         })
     };
     Ok(RedundancyGroup {
         name: block.get(&NAME)?,
         members: block.map_blocks(&MEMBER, member)?,
         tracked: block.map_blocks(&TRACK, tracked)?,
-        bfd: block
-            .block(&INTER_NODE_BFD)
-            .map(build_bfd)
-            .transpose()?
-            .flatten(),
+        bfd: build_bfd(block.block(&INTER_NODE_BFD))?,
         conditions: tracked_conditions(block)?,
         revert: block.block(&REVERT).map(build_revert).transpose()?,
         drill_interval: block.find(&DRILL_INTERVAL)?,
@@ -142,7 +130,8 @@ fn build_revert(block: &Block) -> Result<Revert, Problem> {
     })
 }
 
-fn build_bfd(block: &Block) -> Result<Option<Bfd>, Problem> {
+fn build_bfd(block: Option<&Block>) -> Result<Option<Bfd>, Problem> {
+    let Some(block) = block else { return Ok(None) };
     let bfd = Bfd {
         desired_tx_interval: block.get_millis(&DESIRED_TX_INTERVAL)?,
         required_min_rx_interval: block.get_millis(&REQUIRED_MIN_RX_INTERVAL)?,
@@ -163,11 +152,7 @@ fn build_node(view: &view::Node<'_>) -> Result<Node, Problem> {
         name: block.get(&NAME)?,
         session_processors,
         api_address: block.find(&crate::schema::api::API_ADDRESS)?,
-        device_interfaces: view
-            .devices
-            .iter()
-            .map(interface::build_device)
-            .collect::<Result<_, _>>()?,
+        device_interfaces: build_all(view.devices.iter(), interface::build_device)?,
         disabled_devices: view.disabled_devices(),
     })
 }
@@ -195,13 +180,10 @@ fn service_route(router: &view::Router<'_>, block: &Block) -> Result<ServiceRout
 fn next_hop(router: &view::Router<'_>, hop: &Block) -> Result<NextHop, Problem> {
     let interface = router.named_interface(hop, &HOP_NODE, &HOP_INTERFACE)?;
     let own: Option<IpAddr> = hop.find(&GATEWAY_IP)?;
-    let inherited = interface
-        .addresses
-        .iter()
-        .filter_map(|address| address.gateway);
+    let inherited = interface.addresses.iter().filter_map(|it| it.gateway);
     let gateways: Vec<IpAddr> = own.into_iter().chain(inherited).collect();
     Ok(NextHop {
-        via: to_node_interface(interface)?,
+        via: interface.to_node_interface()?,
         gateway_v4: gateways.iter().find_map(as_ipv4),
         gateway_v6: gateways.iter().find_map(as_ipv6),
         pool: hop.find(&crate::schema::nat::HOP_POOL)?,
@@ -232,11 +214,12 @@ fn static_route(router: &view::Router<'_>, block: &Block) -> Result<StaticRoute,
             let mut interfaces = node.interfaces();
             interfaces.find(|interface| interface.subnet_of(gateway).is_some())
         });
-        let via = by_node.map(to_node_interface).collect::<Result<_, _>>()?;
+        let via = build_all(by_node, view::Interface::to_node_interface)?;
         StaticTarget::Gateway { gateway, via }
     } else {
         let via = |hop| {
-            to_node_interface(router.named_interface(hop, &HOP_INTERFACE_NODE, &HOP_INTERFACE)?)
+            let interface = router.named_interface(hop, &HOP_INTERFACE_NODE, &HOP_INTERFACE)?;
+            interface.to_node_interface()
         };
         StaticTarget::OnLink(block.map_blocks(&NEXT_HOP_INTERFACE, via)?)
     };
@@ -246,10 +229,4 @@ fn static_route(router: &view::Router<'_>, block: &Block) -> Result<StaticRoute,
         target,
         is_tracked: block.get(&NEXT_HOP_TRACKED)?,
     })
-}
-
-pub(super) fn to_node_interface(interface: &view::Interface<'_>) -> Result<NodeInterface, Problem> {
-    interface
-        .to_node_interface()
-        .ok_or_else(|| interface.block.missing_leaf_problem(&GLOBAL_ID))
 }

@@ -2,7 +2,6 @@
 
 use ipnet::IpNet;
 
-use super::router::to_node_interface;
 use crate::candidate::Block;
 use crate::keyword::OspfAuthenticationType;
 use crate::problem::Problem;
@@ -20,11 +19,8 @@ use crate::validate::view::Router;
 
 pub(super) fn build_protocols(router: &Router<'_>) -> Result<Option<Protocols>, Problem> {
     let speaks = |routing: &&Block| {
-        routing
-            .block(&bgp::BGP)
-            .or(routing.block(&ospf::OSPF))
-            .or(routing.block(&crate::schema::multicast::PIM))
-            .is_some()
+        let protocols = [&bgp::BGP, &ospf::OSPF, &crate::schema::multicast::PIM];
+        protocols.iter().any(|it| routing.block(it).is_some())
     };
     let Some(routing) = router.block.block(&ROUTING).filter(speaks) else {
         return Ok(None);
@@ -125,12 +121,8 @@ fn build_bgp_neighbor(
 fn build_statements(policy: &Block) -> Result<Vec<Statement>, Problem> {
     let matched = |block: &Block| {
         let prefix: IpNet = block.get(&policy::PREFIX)?;
-        Ok((
-            prefix,
-            block
-                .find(&policy::UP_TO_LENGTH)?
-                .unwrap_or(prefix.prefix_len()),
-        ))
+        let up_to = block.find(&policy::UP_TO_LENGTH)?;
+        Ok((prefix, up_to.unwrap_or(prefix.prefix_len())))
     };
     let mut statements = policy.map_blocks(&policy::STATEMENT, |block| {
         Ok(Statement {
@@ -190,7 +182,7 @@ fn build_ospf(router: &Router<'_>, block: &Block) -> Result<Ospf, Problem> {
         for entry in area.blocks(&ospf::INTERFACE) {
             let named = router.named_interface(entry, &HOP_INTERFACE_NODE, &HOP_INTERFACE)?;
             interfaces.push(OspfInterface {
-                giid: to_node_interface(named)?.giid,
+                giid: named.to_node_interface()?.giid,
                 area: area.get(&ospf::AREA_ID)?,
                 cost: entry.get(&ospf::COST)?,
                 hello_interval_s: entry.get(&ospf::HELLO_INTERVAL)?,

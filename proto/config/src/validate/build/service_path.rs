@@ -1,16 +1,15 @@
-//! Builds the ranks, NAT targets and probes of service-routes.
+//! Builds the priorities, NAT targets and probes of service-routes.
 
 use super::authority::build_all;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::nat::{NAT_TARGET, PORT_TARGET};
-use crate::schema::service_path as schema;
+use crate::schema::service_path::{self as schema, PROBING_ENABLED};
 use crate::valid::{ProbeProfile, Reachability, RouteOptions};
 
 pub(super) fn build_route_options(router: &Block, route: &Block) -> Result<RouteOptions, Problem> {
-    let detection = route
-        .block(&schema::REACHABILITY)
-        .filter(|it| is_probing_enabled(it));
+    let detection = route.block(&schema::REACHABILITY);
+    let detection = detection.filter(|it| it.is_true(&PROBING_ENABLED));
     Ok(RouteOptions {
         nat_target: route.find(&NAT_TARGET)?,
         port_target: route.find(&PORT_TARGET)?,
@@ -22,10 +21,6 @@ pub(super) fn build_route_options(router: &Block, route: &Block) -> Result<Route
             .map(|it| build_reachability(router, it))
             .transpose()?,
     })
-}
-
-fn is_probing_enabled(block: &Block) -> bool {
-    block.is_true(&schema::PROBING_ENABLED)
 }
 
 fn build_reachability(router: &Block, block: &Block) -> Result<Reachability, Problem> {
@@ -41,14 +36,10 @@ fn build_reachability(router: &Block, block: &Block) -> Result<Reachability, Pro
             trigger: profile.get(&schema::FAILURE_TRIGGER)?,
         })
     };
+    let probes = block.blocks(&schema::PROBE);
     Ok(Reachability {
         is_enforced: block.get(&schema::PROBE_ENFORCEMENT)?,
         hold_down: block.get_seconds(&schema::HOLD_DOWN)?,
-        probes: build_all(
-            block
-                .blocks(&schema::PROBE)
-                .filter(|it| is_probing_enabled(it)),
-            profile,
-        )?,
+        probes: build_all(probes.filter(|it| it.is_true(&PROBING_ENABLED)), profile)?,
     })
 }

@@ -30,10 +30,8 @@ pub(super) fn build_dhcp_options(block: &Block) -> Result<DhcpOptions, Problem> 
         }
     }
     for custom in block.blocks(&CUSTOM) {
-        options.custom.insert(
-            custom.get(&CUSTOM_OPTION_CODE)?,
-            encode_custom_option(custom)?,
-        );
+        let code = custom.get(&CUSTOM_OPTION_CODE)?;
+        options.custom.insert(code, encode_custom_option(custom)?);
     }
     Ok(options)
 }
@@ -55,10 +53,9 @@ pub(super) fn check_dhcp_options(block: &Block, subnet: Ipv4Net, findings: &mut 
         if let Some(1 | 3 | 6 | 15 | 26 | 42 | 50..=59 | 61 | 69 | 70 | 82 | 121) =
             custom.peek::<u8>(&CUSTOM_OPTION_CODE)
         {
-            findings.error(custom.block_problem(
-                "the server sets this option itself",
-                "use the option's own setting, if it has one",
-            ));
+            let reason = "the server sets this option itself";
+            let next_step = "use the option's own setting, if it has one";
+            findings.error(custom.block_problem(reason, next_step));
         } else if let Err(problem) = encode_custom_option(custom) {
             findings.error(problem);
         }
@@ -109,34 +106,22 @@ fn encode_custom_option(custom: &Block) -> Result<Vec<u8>, Problem> {
             _ => text.into(),
         })
     };
-    let values: Option<Vec<Vec<u8>>> = custom
-        .leaf_values(&CUSTOM_OPTION_VALUE)
-        .map(|word| encode_one(&word.text))
-        .collect();
-    let values = values.ok_or_else(|| {
-        custom.leaf_problem(
-            &CUSTOM_OPTION_VALUE,
-            format!("a value is not of type {kind}"),
-            "correct it, or the encoded-type",
-        )
-    })?;
+    let problem = |reason: &str, fix| custom.leaf_problem(&CUSTOM_OPTION_VALUE, reason, fix);
+    let values: Option<Vec<Vec<u8>>> = custom.texts(&CUSTOM_OPTION_VALUE).map(encode_one).collect();
+    let Some(values) = values else {
+        let reason = format!("a value is not of type {kind}");
+        return Err(problem(&reason, "correct it, or the encoded-type"));
+    };
     if kind == "string" && values.len() > 1 {
-        return Err(custom.leaf_problem(
-            &CUSTOM_OPTION_VALUE,
-            "an option cannot be an array of strings",
-            "keep one value",
-        ));
+        let reason = "an option cannot be an array of strings";
+        return Err(problem(reason, "keep one value"));
     }
     Ok(values.concat())
 }
 
 /// Parses colon-separated hexadecimal bytes, such as `01:c0`.
 pub(super) fn parse_hex_bytes(text: &str) -> Option<Vec<u8>> {
-    text.split(':')
-        .map(|byte| {
-            u8::from_str_radix(byte, 16)
-                .ok()
-                .filter(|_| byte.len() == 2 && !byte.starts_with('+'))
-        })
-        .collect()
+    let is_pair = |it: &str| it.len() == 2 && !it.starts_with('+');
+    let parse = |it: &str| u8::from_str_radix(it, 16).ok().filter(|_| is_pair(it));
+    text.split(':').map(parse).collect()
 }

@@ -68,10 +68,8 @@ fn server_subnet(address: &Block, entry: &Block) -> Result<Ipv4Net, Problem> {
 }
 
 fn assigned_host(assignment: &Block) -> Result<DhcpHost, Problem> {
-    match (
-        assignment.peek(&LINK_LAYER_ADDRESS),
-        assignment.peek::<String>(&CLIENT_IDENTIFIER),
-    ) {
+    let identifier = assignment.peek::<String>(&CLIENT_IDENTIFIER);
+    match (assignment.peek(&LINK_LAYER_ADDRESS), identifier) {
         (Some(mac), None) => Ok(DhcpHost::Mac(mac)),
         (None, Some(id)) => Ok(DhcpHost::Identifier(
             options::parse_hex_bytes(&id)
@@ -93,20 +91,17 @@ pub(super) fn check_dhcp_servers(router: &Router<'_>, findings: &mut Findings) {
         .collect();
     for node in &router.nodes {
         let mut total = 0;
-        for (address, entry) in node
-            .interfaces()
-            .flat_map(|it| dhcp_server_entries(it.block))
-        {
+        let interfaces = node.interfaces();
+        for (address, entry) in interfaces.flat_map(|it| dhcp_server_entries(it.block)) {
             let Ok(subnet) =
                 server_subnet(address, entry).map_err(|problem| findings.error(problem))
             else {
                 continue;
             };
             if entry.block(&ADDRESS_POOL).is_none() && entry.block(&STATIC_ASSIGNMENT).is_none() {
-                findings.error(entry.block_problem(
-                    "it has no address to lease",
-                    "add an address-pool or a static-assignment",
-                ));
+                let reason = "it has no address to lease";
+                let next_step = "add an address-pool or a static-assignment";
+                findings.error(entry.block_problem(reason, next_step));
             }
             options::check_dhcp_options(entry, subnet, findings);
             check_assignments(entry, subnet, &reserved, findings);
@@ -122,10 +117,9 @@ pub(super) fn check_dhcp_servers(router: &Router<'_>, findings: &mut Findings) {
             }
         }
         if total > MAX_POOL_ADDRESSES {
-            findings.error(node.block.block_problem(
-                format!("its DHCP pools have {total} addresses"),
-                format!("reduce them to {MAX_POOL_ADDRESSES}"),
-            ));
+            let reason = format!("its DHCP pools have {total} addresses");
+            let next_step = format!("reduce them to {MAX_POOL_ADDRESSES}");
+            findings.error(node.block.block_problem(reason, next_step));
         }
     }
 }
@@ -143,10 +137,8 @@ fn check_pools(
         options::check_dhcp_options(pool, subnet, findings);
         options::check_on_link(pool, &START_ADDRESS, subnet, findings);
         options::check_on_link(pool, &END_ADDRESS, subnet, findings);
-        let (Some(first), Some(last)) = (
-            pool.peek::<Ipv4Addr>(&START_ADDRESS),
-            pool.peek::<Ipv4Addr>(&END_ADDRESS),
-        ) else {
+        let ends = [&START_ADDRESS, &END_ADDRESS].map(|it| pool.peek::<Ipv4Addr>(it));
+        let [Some(first), Some(last)] = ends else {
             continue;
         };
         if last < first {
@@ -183,10 +175,8 @@ fn check_assignments(
     for block in parents.flat_map(|it| it.blocks(&STATIC_ASSIGNMENT)) {
         options::check_dhcp_options(block, subnet, findings);
         options::check_on_link(block, &ASSIGNED_ADDRESS, subnet, findings);
-        if block
-            .peek::<IpAddr>(&ASSIGNED_ADDRESS)
-            .is_some_and(|ip| reserved.contains(&ip) || !addresses.insert(ip))
-        {
+        let address = block.peek::<IpAddr>(&ASSIGNED_ADDRESS);
+        if address.is_some_and(|ip| reserved.contains(&ip) || !addresses.insert(ip)) {
             let reason = "the router, a gateway or another assignment has this address";
             findings.error(block.block_problem(reason, "choose a free address"));
         }

@@ -74,7 +74,7 @@ fn check_policy_reference(
     refused: &[&'static Leaf],
     findings: &mut Findings,
 ) {
-    let Some(name) = block.leaf_values(leaf).next() else {
+    let Some(name) = block.first_value(leaf) else {
         return;
     };
     let policies = || routing.blocks(&policy::POLICY);
@@ -83,18 +83,14 @@ fn check_policy_reference(
             .error_with(|| block.unknown_reference(leaf, "policy", policies().map(Block::key)));
     };
     for &setting in refused {
-        if named
-            .blocks(&policy::STATEMENT)
-            .any(|it| it.has(setting) || it.within(&policy::SET_ATTRIBUTES).has(setting))
-        {
-            findings.error(block.leaf_problem(
-                leaf,
-                format!(
-                    "the policy uses {}, which does not apply here",
-                    setting.name
-                ),
-                "name a policy without it",
-            ));
+        let uses = |it: &Block| it.has(setting) || it.within(&policy::SET_ATTRIBUTES).has(setting);
+        if named.blocks(&policy::STATEMENT).any(uses) {
+            let reason = format!(
+                "the policy uses {}, which does not apply here",
+                setting.name
+            );
+            let next_step = "name a policy without it";
+            findings.error(block.leaf_problem(leaf, reason, next_step));
         }
     }
 }
@@ -120,10 +116,8 @@ fn check_values(
     fault: fn(&str) -> Option<InvalidValue>,
     findings: &mut Findings,
 ) {
-    for word in block
-        .leaf_values(leaf)
-        .filter(|it| leaf.kind.check(&it.text).is_ok())
-    {
+    let words = block.leaf_values(leaf);
+    for word in words.filter(|it| leaf.kind.check(&it.text).is_ok()) {
         if let Some(fault) = fault(&word.text) {
             findings.error(block.invalid_value(leaf, word, fault));
         }
@@ -133,18 +127,13 @@ fn check_values(
 fn community_error(text: &str) -> Option<InvalidValue> {
     let is_half = |half: &str| half.parse::<u16>().is_ok_and(|it| it.to_string() == half);
     // FRR 8 takes 0:0 for a wildcard.
-    let is_numeric = text != "0:0"
-        && text
-            .split_once(':')
-            .is_some_and(|(high, low)| is_half(high) && is_half(low));
+    let halves = text.split_once(':');
+    let is_numeric =
+        text != "0:0" && halves.is_some_and(|(high, low)| is_half(high) && is_half(low));
     (!is_numeric && !WELL_KNOWN_COMMUNITIES.contains(&text)).then(|| {
-        InvalidValue::new(
-            "it is not a community",
-            format!(
-                "type two numbers up to 65535, as in 64500:10, or one of {}",
-                WELL_KNOWN_COMMUNITIES.join(", ")
-            ),
-        )
+        let names = WELL_KNOWN_COMMUNITIES.join(", ");
+        let next_step = format!("type two numbers up to 65535, as in 64500:10, or one of {names}");
+        InvalidValue::new("it is not a community", next_step)
     })
 }
 
