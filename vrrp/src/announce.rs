@@ -20,8 +20,7 @@ pub const ROUND_OFFSETS: [Duration; 6] = [
 ];
 /// The time between the last scheduled round of gratuitous ARP or unsolicited NA and the first periodic refresh.
 pub const FIRST_REFRESH_INTERVAL: Duration = Duration::from_secs(10);
-/// The minimum time between the starts of two announcement bursts. During a conflict, every advertisement requests a
-/// burst.
+/// The minimum time between the starts of two announcement bursts. In a conflict, every advertisement requests one.
 pub const MIN_BURST_INTERVAL: Duration = Duration::from_secs(1);
 /// The rate limit for announcements in frames per second, which is also the burst size.
 pub const ANNOUNCEMENTS_PER_SECOND: u32 = 100;
@@ -34,8 +33,7 @@ const EXTRA_RATE_PER_VLAN: u32 = 6;
 pub struct AnnouncementCounts {
     /// The number of announcement bursts that started a stopped schedule.
     pub first_bursts: u64,
-    /// The number of announcement bursts that restarted a running schedule, because another router had claimed the
-    /// addresses.
+    /// The announcement bursts that restarted a running schedule, because another router had claimed the addresses.
     pub repeated_bursts: u64,
     /// The number of announcement frames sent as periodic refreshes, long after a burst.
     pub refreshes: u64,

@@ -7,7 +7,7 @@ use std::num::NonZeroU32;
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
-use bfd::{Action, Event, Session, SessionConfig, StateChange, Status};
+use bfd::{Action, Event, Session, SessionConfig, Status};
 use types::bfd::{Diagnostic, State};
 use types::{Instant, MacAddr};
 use wire::bfd::{FIRST_SOURCE_PORT, HopMode, parse};
@@ -35,7 +35,18 @@ pub(crate) enum BfdReachability {
     Down,
 }
 
-/// A BFD session with its packet socket.
+impl BfdReachability {
+    /// The reachability once the session has changed to `state`.
+    const fn after(self, state: State) -> Self {
+        match (state, self) {
+            (State::Up, _) => Self::Up,
+            (State::AdminDown, _) => Self::AdminDown,
+            (State::Down | State::Init, Self::Up) => Self::Down,
+            (State::Down | State::Init, before) => before,
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct BfdSession {
     session: Session,
@@ -130,7 +141,7 @@ impl BfdSession {
                         let _unsent = self.port.send(&self.frame);
                     }
                 }
-                Action::Report(change) => self.update_reachability(change),
+                Action::Report(change) => self.reachability = self.reachability.after(change.to),
             }
         }
         let status = self.session.status();
@@ -143,17 +154,6 @@ impl BfdSession {
         {
             self.detection_time = time;
         }
-    }
-
-    fn update_reachability(&mut self, change: StateChange) {
-        self.reachability = match (change.to, self.reachability) {
-            (State::Up, _) => BfdReachability::Up,
-            (State::AdminDown, _) => BfdReachability::AdminDown,
-            (State::Down | State::Init, BfdReachability::Up | BfdReachability::Down) => {
-                BfdReachability::Down
-            }
-            (State::Down | State::Init, before) => before,
-        };
     }
 
     pub(crate) const fn reachability(&self) -> BfdReachability {

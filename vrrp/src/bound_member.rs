@@ -87,28 +87,23 @@ impl BoundMember {
             }
         });
         let peers = peers.collect();
-        let conflict_probe_port =
-            before.filter(|known| known.plan.probe_address() == plan.probe_address());
-        let conflict_probe_port =
-            conflict_probe_port.and_then(|known| known.conflict_probe_port.clone());
-        let conflict_probe_port =
-            conflict_probe_port.or_else(|| open(Filter::conflict_probes(plan.probe_address()?)));
-        let liveness_port = before.and_then(|known| known.liveness_port.clone());
-        let liveness_port = liveness_port.or_else(|| open(Filter::liveness_frames()));
-        let host_reply_port = before.and_then(|known| known.host_reply_port.clone());
-        let host_reply_port =
-            host_reply_port.or_else(|| open(Filter::link_check_replies(family, plan.device_mac())));
+        let same_address = before.filter(|it| it.plan.probe_address() == plan.probe_address());
         Self {
-            plan,
             port,
             peers,
-            conflict_probe_port,
-            liveness_port,
-            host_reply_port,
+            conflict_probe_port: same_address
+                .and_then(|known| known.conflict_probe_port.clone())
+                .or_else(|| open(Filter::conflict_probes(plan.probe_address()?))),
+            liveness_port: before
+                .and_then(|known| known.liveness_port.clone())
+                .or_else(|| open(Filter::liveness_frames())),
+            host_reply_port: before
+                .and_then(|known| known.host_reply_port.clone())
+                .or_else(|| open(Filter::link_check_replies(family, plan.device_mac()))),
+            plan,
         }
     }
 
-    /// Whether all required sockets are open.
     pub(crate) fn is_open(&self) -> bool {
         let peers = self.peers.iter().map(|peer| &peer.reply_socket);
         let mut ports = peers

@@ -14,7 +14,6 @@ mod snapshot;
 mod tracking;
 
 use std::collections::VecDeque;
-use std::net::IpAddr;
 use std::num::NonZeroU32;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
@@ -44,7 +43,6 @@ use crate::status::{GroupStatus, Handover, Scheduling};
 
 /// The heartbeat thread's `SCHED_FIFO` priority: above typical real-time programs, and below the kernel's own threads.
 const FIFO_PRIORITY: i32 = 50;
-/// The minimum time between two reports that the heartbeat thread woke late.
 const LATENESS_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// For how many intervals of [`GroupPlan::liveness_interval`] the epoch fence stays valid if this thread stalls. The
 /// next renewal comes within one interval, and the peer takes over after the third (RFC 9568 §6.1).
@@ -87,17 +85,17 @@ pub(crate) struct Driver {
     /// When the peer's next heartbeat or advertisement becomes overdue; `None` while it is overdue.
     peer_overdue_at: Option<Instant>,
     seen_epoch: Epoch,
-    /// When this node last stayed active although the cluster had recorded a higher epoch.
+    /// When this node last stayed Active although the cluster had recorded a higher epoch.
     past_epoch_at: Option<Instant>,
     /// Pending repeats of priority 0 advertisements, with their due times.
-    priority_zero_repeats: VecDeque<(Instant, MemberId)>,
+    resign_repeats: VecDeque<(Instant, MemberId)>,
     status: Arc<ArcSwap<GroupStatus>>,
     next_status_at: Instant,
     /// Whether an [`Event::StatusChanged`] is due.
     has_unreported_change: bool,
     next_fence_renewal_at: Instant,
     last_transition: Option<Transition>,
-    last_departure: Option<TransitionCause>,
+    last_step_down_cause: Option<TransitionCause>,
     last_handover: Option<Handover>,
     last_dual_active: Option<DualActive>,
     conflict_over_at: Option<Instant>,
@@ -153,13 +151,13 @@ impl Driver {
             peer_alive_until: None,
             peer_overdue_at: None,
             watch: peer_failure::PeerWatch::default(),
-            priority_zero_repeats: VecDeque::new(),
+            resign_repeats: VecDeque::new(),
             status: Arc::new(ArcSwap::from_pointee(status)),
             next_status_at: now,
             has_unreported_change: true,
             next_fence_renewal_at: now,
             last_transition: None,
-            last_departure: None,
+            last_step_down_cause: None,
             last_handover: None,
             last_dual_active: None,
             conflict_over_at: None,
@@ -269,7 +267,7 @@ impl Driver {
             self.group.next_deadline(),
             self.links.next_deadline(),
             self.neighbors.next_deadline(),
-            self.priority_zero_repeats.front().map(|(at, _)| *at),
+            self.resign_repeats.front().map(|(at, _)| *at),
         ]
         .into_iter()
         .flatten()
@@ -280,12 +278,8 @@ impl Driver {
 
     /// Sleeps until `due`, or until any socket is readable. The following step reads all sockets.
     fn wait_until(&self, due: Instant) {
-        let mut polled: Vec<_> = self
-            .low_traffic_fds()
-            .chain(self.links.poll_fds())
-            .chain(self.neighbors.poll_fds())
-            .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
-            .collect();
+        let others = self.links.poll_fds().chain(self.neighbors.poll_fds());
+        let mut polled = poll_for_input(self.low_traffic_fds().chain(others));
         let timeout = TimeSpec::from(self.outputs.clock.time_until(due));
         // An interrupted wait is a short wait, and any other error shows up at the sockets.
         let _ready = ppoll(&mut polled, Some(timeout), None);
@@ -293,20 +287,16 @@ impl Driver {
 
     /// The wake-up descriptor, the netlink socket and the sockets on the shared links.
     fn low_traffic_fds(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
-        let sockets = self.members.iter().flat_map(|it| {
-            let liveness = it.liveness.port.as_ref().map(|port| port.poll_fd());
-            [it.advert_fd(), it.probe_fd(), liveness]
-        });
-        sockets
-            .flatten()
-            .chain([self.requests.wake.as_fd(), self.monitor.poll_fd()])
+        let sockets = self
+            .members
+            .iter()
+            .flat_map(|it| [&it.port, &it.conflict_probe_port, &it.liveness.port]);
+        let sockets = sockets.flatten().map(|port| port.poll_fd());
+        sockets.chain([self.requests.wake.as_fd(), self.monitor.poll_fd()])
     }
 
     fn is_any_readable(&self) -> bool {
-        let mut polled: Vec<_> = self
-            .low_traffic_fds()
-            .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
-            .collect();
+        let mut polled = poll_for_input(self.low_traffic_fds());
         poll(&mut polled, PollTimeout::ZERO) != Ok(0)
     }
 
@@ -407,12 +397,15 @@ impl Driver {
         }
         let claim = self.group.heartbeat_claim(self.peer.is_some(), now);
         // A source address that is derived from the device is unknown while the device is missing.
-        let speaking = self.members.iter();
-        let speaking =
-            speaking.filter(|member| member.plan.advertises && member.advert_fd().is_some());
-        let sources: Vec<IpAddr> = speaking.map(Member::source).collect();
+        let members = self.members.iter();
+        let advertising = members.filter(|it| it.plan.advertises && it.port().is_some());
+        let sources = advertising.map(Member::source).collect();
         self.links.send(claim, sources, now);
     }
+}
+
+fn poll_for_input<'a>(fds: impl Iterator<Item = BorrowedFd<'a>>) -> Vec<PollFd<'a>> {
+    fds.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect()
 }
 
 /// The first BFD discriminator of this process, derived from its start time so that neighbours do not confuse it with

@@ -17,7 +17,6 @@ const BPF_RETURN: u16 = 0x06;
 const BPF_AND: u16 = 0x54;
 const ETH_P_ALL: u16 = 3;
 
-/// The classic BPF load opcodes, by operand size.
 #[derive(Clone, Copy)]
 enum BpfLoad {
     Word = 0x20,
@@ -88,7 +87,7 @@ impl Filter {
         }
     }
 
-    /// Passes liveness probes and link hellos.
+    /// Passes liveness probes and link hellos on any VLAN.
     pub(crate) const fn liveness_frames() -> Self {
         Self::on_any_vlan(wire::liveness::ETHER_TYPE, Vec::new())
     }
@@ -125,8 +124,7 @@ impl Filter {
         }
     }
 
-    /// Passes ARP probes or duplicate address detection solicitations for `address`, which have an unspecified sender
-    /// address.
+    /// Passes ARP probes or duplicate address detection solicitations for `address`, whose sender is unspecified.
     pub(crate) fn conflict_probes(address: IpAddr) -> Self {
         match address {
             IpAddr::V4(ip) => {
@@ -173,8 +171,7 @@ impl Filter {
         Self::from_host(host, Protocol::UDP, (2, hops.port()))
     }
 
-    /// Passes packets from `host` that have no IP options, and the 16-bit `value` at offset `at` of the transport
-    /// header.
+    /// Passes packets from `host` with no IP options, and the 16-bit `value` at offset `at` of the transport header.
     fn from_host(host: IpAddr, protocol: Protocol, (at, value): (u32, u16)) -> Self {
         let protocol = protocol.0.into();
         match host {
@@ -213,12 +210,8 @@ impl Filter {
             program.push(SockFilter::new(condition.load as u16, 0, 0, at));
             // On a mismatch, jump past the remaining conditions (two instructions each) and the accepting return.
             let refuse = u8::try_from(left * 2 - 1).unwrap_or(u8::MAX);
-            program.push(SockFilter::new(
-                BPF_JUMP_IF_EQUAL,
-                0,
-                refuse,
-                condition.value,
-            ));
+            let compare = SockFilter::new(BPF_JUMP_IF_EQUAL, 0, refuse, condition.value);
+            program.push(compare);
         }
         program.push(SockFilter::new(BPF_RETURN, 0, 0, u32::MAX));
         program.push(SockFilter::new(BPF_RETURN, 0, 0, 0));

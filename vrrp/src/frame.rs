@@ -67,8 +67,7 @@ pub struct ReceivedAdvert {
     pub advert: Advert,
     /// The form in which the sender computed the checksum.
     pub checksum: ChecksumForm,
-    /// Whether the advertised address list equals the local one. An advertisement whose list only overlaps is accepted
-    /// too.
+    /// Whether the advertised address list equals the local one. A list that only overlaps is accepted too.
     pub same_addresses: bool,
     /// Whether the advertisement lists none of the local virtual addresses, which means that another virtual router
     /// uses the same VRID.
@@ -106,13 +105,11 @@ impl Framer {
         }
     }
 
-    /// Also accepts advertisements that are sent to the local addresses `unicast_addresses`.
+    /// Also accepts advertisements that are sent to these local `addresses`.
     #[must_use]
-    pub fn with_unicast_addresses(self, unicast_addresses: Vec<IpAddr>) -> Self {
-        Self {
-            unicast_addresses,
-            ..self
-        }
+    pub fn with_unicast_addresses(mut self, addresses: Vec<IpAddr>) -> Self {
+        self.unicast_addresses = addresses;
+        self
     }
 
     fn accepts_destination(&self, dst: IpAddr) -> bool {
@@ -145,12 +142,12 @@ impl Framer {
         if !self.accepts_destination(ip.dst.into()) {
             return Err(Invalid::NotGroup);
         }
-        let carrier = IpHeaderFields {
+        let ip_header = IpHeaderFields {
             src: ip.src,
             dst: ip.dst,
             ttl: ip.ttl,
         };
-        let read = vrrp::parse_v4(carrier, message, |vrid| vrid == self.vrid)?;
+        let read = vrrp::parse_v4(ip_header, message, |vrid| vrid == self.vrid)?;
         let comparison = match &self.addresses {
             VirtualAddresses::V4 { addresses, .. } => (
                 is_same_address_set(addresses, &read.addresses),
@@ -182,12 +179,12 @@ impl Framer {
         if !self.accepts_destination(ip.dst.into()) {
             return Err(Invalid::NotGroup);
         }
-        let carrier = IpHeaderFields {
+        let ip_header = IpHeaderFields {
             src: ip.src,
             dst: ip.dst,
             ttl: ip.hop_limit,
         };
-        let read = vrrp::parse_v6(carrier, message, |vrid| vrid == self.vrid)?;
+        let read = vrrp::parse_v6(ip_header, message, |vrid| vrid == self.vrid)?;
         let comparison = match &self.addresses {
             VirtualAddresses::V6 { addresses } => (
                 is_same_address_set(addresses, &read.addresses),

@@ -50,7 +50,6 @@ pub(crate) struct HaLinks {
     /// The heartbeat interval on which the timeout is based while the peer's process is stalled; see
     /// [`GroupPlan::stall_interval`].
     stall_interval: Duration,
-    /// The interval in the peer's last heartbeat.
     peer_interval: Duration,
     failure_detector: FailureDetector,
     boot: u64,
@@ -120,7 +119,6 @@ impl HaLinks {
         self.sends_heartbeats() && now >= self.next_send_at
     }
 
-    /// Skips the heartbeat that is due, and schedules the next one.
     pub(crate) fn skip_heartbeat(&mut self, now: Instant) {
         self.next_send_at = now + self.send_interval();
     }

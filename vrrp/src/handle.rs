@@ -55,11 +55,11 @@ pub(crate) struct Requests {
     expected_devices: ArcSwapOption<BTreeMap<Giid, String>>,
     penalty: ArcSwap<PriorityPenalty>,
     in_maintenance: AtomicBool,
-    announce: AtomicBool,
-    simulate_node_failure: AtomicBool,
+    pub(crate) announce: AtomicBool,
+    pub(crate) simulate_node_failure: AtomicBool,
     /// The ID of the interface whose link failure is to be simulated; `u32::MAX` for none.
     injected_fault: AtomicU32,
-    recall: AtomicBool,
+    pub(crate) recall: AtomicBool,
     /// The devices that [`crate::carrier`] has found without a carrier.
     pub(crate) without_carrier: ArcSwap<Vec<String>>,
     pub(crate) link_checks: ArcSwap<LinkCheckPlan>,
@@ -105,7 +105,6 @@ impl Requests {
         RELEASE_REASONS.get(usize::from(index)).copied()
     }
 
-    /// The ID of the peer node whose heartbeats are expected on the HA links.
     pub(crate) fn peer(&self) -> Option<NodeId> {
         let number = self.peer.load(Ordering::Acquire);
         u8::try_from(number).ok().map(NodeId)
@@ -118,8 +117,8 @@ impl Requests {
 
     /// Whether a commit is removing `member`; see [`Handle::expect_interfaces`].
     pub(crate) fn is_being_removed(&self, member: &MemberPlan) -> bool {
-        self.expected_devices
-            .load()
+        let devices = self.expected_devices.load();
+        devices
             .as_ref()
             .is_some_and(|it| it.get(&member.giid) != Some(&member.device))
     }
@@ -133,21 +132,9 @@ impl Requests {
         self.in_maintenance.load(Ordering::Acquire)
     }
 
-    pub(crate) fn take_announce(&self) -> bool {
-        self.announce.swap(false, Ordering::AcqRel)
-    }
-
-    pub(crate) fn take_simulate_node_failure(&self) -> bool {
-        self.simulate_node_failure.swap(false, Ordering::AcqRel)
-    }
-
     pub(crate) fn take_injected_fault(&self) -> Option<Giid> {
         let number = self.injected_fault.swap(u32::MAX, Ordering::AcqRel);
         u16::try_from(number).ok().map(Giid)
-    }
-
-    pub(crate) fn take_recall(&self) -> bool {
-        self.recall.swap(false, Ordering::AcqRel)
     }
 
     /// The neighbours to track. Each change is a new `Arc`.
@@ -255,8 +242,7 @@ impl Handle {
 
     /// Announces the virtual addresses to all neighbours again. Does nothing unless this node is Active.
     pub fn announce(&self) {
-        self.requests.announce.store(true, Ordering::Release);
-        self.wake();
+        self.raise(&self.requests.announce);
     }
 
     /// Releases the active role; does nothing unless this node is Active. The node keeps forwarding until another one
@@ -275,15 +261,12 @@ impl Handle {
     /// the peer has taken over. Does nothing unless this node is Active and in contact with its peer.
     pub fn simulate_node_failure(&self) {
         tracing::info!("redundancy group is asked to simulate a node failure");
-        self.requests
-            .simulate_node_failure
-            .store(true, Ordering::Release);
-        self.wake();
+        self.raise(&self.requests.simulate_node_failure);
     }
 
-    /// Behaves as if `interface` had lost its carrier until the other node has taken over, for
-    /// [`SIMULATED_FAILURE_INTERVALS`](crate::SIMULATED_FAILURE_INTERVALS) advertisement intervals at most, and forwards meanwhile. A node that is not Active does
-    /// nothing.
+    /// Simulates a carrier loss on `interface` until the other node has taken over, for
+    /// [`SIMULATED_FAILURE_INTERVALS`](crate::SIMULATED_FAILURE_INTERVALS) advertisement intervals at most, and
+    /// forwards meanwhile. A node that is not Active does nothing.
     pub fn simulate_link_failure(&self, interface: Giid) {
         tracing::info!(%interface, "redundancy group is asked to simulate a link failure");
         self.requests
@@ -292,15 +275,19 @@ impl Handle {
         self.wake();
     }
 
-    /// Requests the active role back from the peer after a drill.
+    /// Requests the active role back from the peer after a drill (a failover test).
     pub fn request_role_back(&self) {
-        self.requests.recall.store(true, Ordering::Release);
-        self.wake();
+        self.raise(&self.requests.recall);
     }
 
     /// The redundancy group's newest status snapshot, at most a tenth of a second old.
     pub fn status(&self) -> Arc<GroupStatus> {
         self.status.load_full()
+    }
+
+    fn raise(&self, flag: &AtomicBool) {
+        flag.store(true, Ordering::Release);
+        self.wake();
     }
 
     fn wake(&self) {

@@ -41,7 +41,15 @@ pub(crate) struct HeartbeatProgress {
     pub(crate) echoed: Option<Duration>,
 }
 
-/// The last heartbeat accepted on a link.
+/// Cumulative counts of the peer's heartbeats on one link.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub(crate) struct HeartbeatCounts {
+    pub(crate) received: u64,
+    pub(crate) lost: u64,
+    /// Heartbeats lost in short gaps, as opposed to outages.
+    pub(crate) scattered: u64,
+}
+
 #[derive(Clone, Copy, Debug)]
 struct LastHeartbeat {
     boot: u64,
@@ -54,7 +62,7 @@ struct LastHeartbeat {
 }
 
 /// Tracks the liveness, round-trip time and loss of one HA link from the peer's heartbeats.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct LinkTracker {
     own_boot: u64,
     last: Option<LastHeartbeat>,
@@ -74,32 +82,16 @@ pub struct LinkTracker {
     is_refused: bool,
     rtt: Option<Duration>,
     round_trips: DurationHistogram,
-    received: u64,
-    lost: u64,
-    /// The lost heartbeats that were missing in short gaps, as opposed to outages.
-    scattered: u64,
+    pub(crate) counts: HeartbeatCounts,
     replayed: u64,
 }
 
 impl LinkTracker {
     /// Creates the tracker of a link that has received no heartbeat. `own_boot` identifies the local incarnation.
-    pub const fn new(own_boot: u64) -> Self {
+    pub fn new(own_boot: u64) -> Self {
         Self {
             own_boot,
-            last: None,
-            up: false,
-            grace_until: Instant::START,
-            kernel_replied: false,
-            ping_times: None,
-            unanswered_since: None,
-            stall_interval: Duration::ZERO,
-            is_refused: false,
-            rtt: None,
-            round_trips: DurationHistogram::EMPTY,
-            received: 0,
-            lost: 0,
-            scattered: 0,
-            replayed: 0,
+            ..Self::default()
         }
     }
 
@@ -110,7 +102,7 @@ impl LinkTracker {
         datagram: &HeartbeatFields,
         now: Instant,
     ) -> Result<Freshness, Replayed> {
-        let has_fresh_echo = self.is_fresh_echo(datagram, now);
+        let fresh_echo = self.fresh_echo(datagram, now);
         match self.last {
             Some(last) if last.boot == datagram.incarnation => {
                 let step = datagram.sequence.saturating_sub(last.sequence);
@@ -118,26 +110,25 @@ impl LinkTracker {
                     self.replayed += 1;
                     return Err(Replayed);
                 }
-                self.lost += step - 1;
+                self.counts.lost += step - 1;
                 if step <= MIN_OUTAGE_GAP {
-                    self.scattered += step - 1;
+                    self.counts.scattered += step - 1;
                 }
             }
-            Some(last) if datagram.incarnation < last.boot && !has_fresh_echo => {
+            Some(last) if datagram.incarnation < last.boot && fresh_echo.is_none() => {
                 self.replayed += 1;
                 return Err(Replayed);
             }
             Some(_) | None => {}
         }
-        self.received += 1;
+        self.counts.received += 1;
         self.up = true;
         self.is_refused = false;
         self.kernel_replied = false;
         self.ping_times = None;
-        if has_fresh_echo {
-            self.measure_rtt(datagram, now);
+        if let Some(echo) = fresh_echo {
+            self.measure_rtt(echo, now);
         }
-        let fresh_echo = datagram.echo.filter(|_| has_fresh_echo);
         self.last = Some(LastHeartbeat {
             boot: datagram.incarnation,
             sequence: datagram.sequence,
@@ -146,11 +137,7 @@ impl LinkTracker {
             interval: datagram.interval,
             echoed: fresh_echo.map(|echo| echo.sent_at_ns),
         });
-        Ok(if has_fresh_echo {
-            Freshness::Proven
-        } else {
-            Freshness::Plausible
-        })
+        Ok(fresh_echo.map_or(Freshness::Plausible, |_| Freshness::Proven))
     }
 
     /// Marks the link down after a port unreachable error, which shows that the peer's process is gone.
@@ -283,29 +270,14 @@ impl LinkTracker {
         i64::try_from((theirs - ours) / 1_000).ok()
     }
 
-    /// The number of heartbeats accepted.
-    pub const fn received(&self) -> u64 {
-        self.received
-    }
-
-    /// The number of heartbeats lost, from gaps in the sequence numbers.
-    pub const fn lost(&self) -> u64 {
-        self.lost
-    }
-
-    /// The number of heartbeats lost in short gaps, as opposed to outages.
-    pub const fn scattered(&self) -> u64 {
-        self.scattered
-    }
-
     /// The number of heartbeats rejected as replays.
     pub const fn replayed(&self) -> u64 {
         self.replayed
     }
 
-    /// Whether `datagram` echoes a recent local heartbeat, which proves that it is not an old replay.
-    fn is_fresh_echo(&self, datagram: &HeartbeatFields, now: Instant) -> bool {
-        datagram.echo.is_some_and(|echo| {
+    /// The echo in `datagram`, if it is of a recent local heartbeat, which proves that it is not an old replay.
+    fn fresh_echo(&self, datagram: &HeartbeatFields, now: Instant) -> Option<Echo> {
+        datagram.echo.filter(|echo| {
             let age = now - Instant::from_nanos(echo.sent_at_ns);
             echo.incarnation == self.own_boot
                 && echo.sent_at_ns <= now.as_nanos()
@@ -314,13 +286,7 @@ impl LinkTracker {
         })
     }
 
-    fn measure_rtt(&mut self, datagram: &HeartbeatFields, now: Instant) {
-        let Some(echo) = datagram
-            .echo
-            .filter(|echo| echo.incarnation == self.own_boot)
-        else {
-            return;
-        };
+    fn measure_rtt(&mut self, echo: Echo, now: Instant) {
         let away = now - Instant::from_nanos(echo.sent_at_ns);
         let Some(round_trip) = away.checked_sub(Duration::from_nanos(echo.held_ns)) else {
             return;

@@ -14,8 +14,7 @@ use wire::presence;
 use crate::member::Member;
 use crate::plan::GroupPlan;
 
-/// The base priority penalty for being isolated on a VLAN of a working device. It exceeds the penalty for failed
-/// services.
+/// The base priority penalty for being isolated on a VLAN of a working device. It exceeds that for failed services.
 const ISOLATED_VLAN_PENALTY: u16 = 400;
 /// The additional priority penalty for each isolated VLAN, up to [`MAX_PENALIZED_VLANS`] of them.
 const PER_VLAN_PENALTY: u16 = 16;
@@ -29,8 +28,7 @@ const ROLE_TRIAL_PENALTY: u16 = 254;
 pub struct LinkCheckPlan {
     /// The networks to check, by Linux device.
     pub devices: BTreeMap<String, BTreeMap<Giid, NetworkPlan>>,
-    /// The hosts that reply to the peer's probes, from its recent status message. Used when no hello arrives on any
-    /// link.
+    /// The hosts that reply to the peer's probes, from its recent status message. Used while no hello arrives.
     pub peer_reachable_hosts: Option<Vec<(Giid, IpAddr)>>,
     /// The hosts that do not reply to the peer's probes, from its recent status message.
     pub peer_unanswered_hosts: Vec<(Giid, IpAddr)>,
@@ -41,7 +39,7 @@ pub struct LinkCheckPlan {
 pub struct NetworkPlan {
     /// The network-interface's VLAN.
     pub vlan: VlanId,
-    /// The source address of ARP requests: this node's utility address, or the unspecified address.
+    /// The source address of ARP requests: this node's own (non-virtual) address, or the unspecified address.
     pub source: Ipv4Addr,
     /// The hosts to probe, best first.
     pub hosts: Vec<IpAddr>,
@@ -161,13 +159,13 @@ impl LinkChecks {
         let mut frames = Vec::new();
         for (name, check) in &mut self.devices {
             if let Some(member) = members.iter().find(|it| it.device() == name) {
-                let seen = TickInputs {
+                let inputs = TickInputs {
                     has_carrier: member.has_carrier,
                     has_address: !member.plan.announced.is_empty(),
                     is_active,
                     peer_reachable_hosts,
                 };
-                frames.extend(check.tick(seen).into_iter().map(|it| (member, it)));
+                frames.extend(check.tick(inputs).into_iter().map(|it| (member, it)));
             }
         }
         self.update_status();
@@ -191,11 +189,8 @@ impl LinkChecks {
             .filter(|it| !it.is_dead())
             .flat_map(DeviceCheck::states);
         let isolated = working.filter(|(_, it)| *it == Connectivity::Isolated);
-        self.penalty = match isolated
-            .take(MAX_PENALIZED_VLANS)
-            .map(|_| PER_VLAN_PENALTY)
-            .sum()
-        {
+        let penalties = isolated.take(MAX_PENALIZED_VLANS).map(|_| PER_VLAN_PENALTY);
+        self.penalty = match penalties.sum() {
             0 if devices().any(DeviceCheck::is_role_trial_due) => ROLE_TRIAL_PENALTY,
             0 => 0,
             sum => ISOLATED_VLAN_PENALTY + sum,

@@ -46,14 +46,11 @@ pub(crate) struct ProbeResults {
 
 impl ProbeResults {
     pub(crate) const fn state(self) -> PathState {
+        let is_blocked =
+            self.broadcast_replies >= MAX_MISSED_PROBES && self.unicast_misses >= MAX_MISSED_PROBES;
         match self.last_message {
             None => PathState::Unknown,
-            Some(_)
-                if self.broadcast_replies >= MAX_MISSED_PROBES
-                    && self.unicast_misses >= MAX_MISSED_PROBES =>
-            {
-                PathState::VirtualMacBlocked
-            }
+            Some(_) if is_blocked => PathState::VirtualMacBlocked,
             Some(_) => PathState::Verified,
         }
     }
@@ -73,7 +70,7 @@ pub(crate) struct LivenessProber {
 }
 
 impl LivenessProber {
-    /// Sends a liveness probe to the peer's process, which its start time `boot` identifies.
+    /// Sends a liveness probe to the peer's process, which its start time `incarnation` identifies.
     pub(crate) fn send_probe(&mut self, plan: &MemberPlan, incarnation: u64) {
         let unicast = plan.mac.or(self.path.last_message.map(|(mac, _)| mac));
         let broadcast =
@@ -88,7 +85,7 @@ impl LivenessProber {
                 vrid,
                 incarnation,
             };
-            send_liveness_message(self.port.as_deref(), plan, dst, message);
+            send_message(self.port.as_deref(), plan, dst, message);
         }
     }
 
@@ -127,7 +124,7 @@ impl LivenessProber {
                     is_reply: true,
                     ..message
                 };
-                send_liveness_message(Some(port), plan, src, reply);
+                send_message(Some(port), plan, src, reply);
             } else if message.was_broadcast {
                 let step = u8::from(plan.mac.is_some());
                 path.broadcast_replies = path.broadcast_replies.saturating_add(step);
@@ -143,12 +140,7 @@ fn vrid_and_is_ipv6(plan: &MemberPlan) -> (u8, bool) {
     (plan.vrid.get(), plan.addresses.family() == Family::V6)
 }
 
-fn send_liveness_message(
-    port: Option<&FramePort>,
-    plan: &MemberPlan,
-    dst: MacAddr,
-    message: Message,
-) {
+fn send_message(port: Option<&FramePort>, plan: &MemberPlan, dst: MacAddr, message: Message) {
     let mut frame = Vec::new();
     liveness::write(&mut frame, dst, plan.device_mac(), message);
     // An error counts as a lost probe.

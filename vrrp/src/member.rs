@@ -1,7 +1,6 @@
 //! The I/O of one virtual router: sockets, frames, announcements and counters.
 
 use std::net::IpAddr;
-use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,9 +32,9 @@ pub(crate) struct Member {
     checksum: ChecksumForm,
     framer: Framer,
     /// The advertisement socket; `None` while the device is missing.
-    port: Option<Arc<FramePort>>,
+    pub(crate) port: Option<Arc<FramePort>>,
     unicast: UnicastPeers,
-    conflict_probe_port: Option<Arc<FramePort>>,
+    pub(crate) conflict_probe_port: Option<Arc<FramePort>>,
     pub(crate) liveness: LivenessProber,
     /// The socket that receives the replies of hosts to link check probes.
     pub(crate) host_reply_port: Option<Arc<FramePort>>,
@@ -137,21 +136,6 @@ impl Member {
         self.port.as_deref()
     }
 
-    /// Sets the link state, and returns whether it changed.
-    pub(crate) const fn set_link_up(&mut self, up: bool) -> bool {
-        std::mem::replace(&mut self.link_up, up) != up
-    }
-
-    /// The descriptor to poll for advertisements.
-    pub(crate) fn advert_fd(&self) -> Option<BorrowedFd<'_>> {
-        self.port.as_deref().map(FramePort::poll_fd)
-    }
-
-    /// The descriptor to poll for conflict probes, which [`Member::for_each_probe`] reads.
-    pub(crate) fn probe_fd(&self) -> Option<BorrowedFd<'_>> {
-        self.conflict_probe_port.as_deref().map(FramePort::poll_fd)
-    }
-
     /// Calls `take` for each pending conflict probe for the member's virtual address.
     pub(crate) fn for_each_probe(&self, buffer: &mut [u8], mut take: impl FnMut(ConflictProbe)) {
         let Some(port) = &self.conflict_probe_port else {
@@ -166,7 +150,6 @@ impl Member {
         });
     }
 
-    /// Sends a conflict probe for the member's virtual address.
     pub(crate) fn send_probe(&mut self, probe: ConflictProbe) {
         if let (Some(device), Some(address)) =
             (self.plan.resolved_device, self.plan.probe_address())
@@ -224,8 +207,7 @@ impl Member {
                         last_seen_at: now,
                     });
                 }
-                // Other VRIDs on the same LAN, and unicast advertisements for other routers, are normal and get no
-                // warning.
+                // Other VRIDs on the same LAN, and unicast advertisements for other routers, are normal.
                 if ![Invalid::Vrid, Invalid::NotGroup].contains(&reason) {
                     self.warn_rate_limited(now, reason.as_str());
                 }
@@ -248,11 +230,8 @@ impl Member {
     }
 
     pub(crate) fn advertise(&mut self, priority: Priority, interval: AdvertInterval) {
-        if !self.plan.advertises
-            || !self
-                .framer
-                .write_advert(priority, interval, &mut self.frame)
-        {
+        let frame = &mut self.frame;
+        if !self.plan.advertises || !self.framer.write_advert(priority, interval, frame) {
             return;
         }
         let mut is_sent = false;
@@ -269,7 +248,6 @@ impl Member {
         self.counters.resignations_sent += u64::from(is_sent && priority == Priority::RELEASE);
     }
 
-    /// Keeps the MAC addresses of the member's unicast peers resolved.
     pub(crate) fn resolve_unicast_peers(&mut self, buffer: &mut [u8], now: Instant) {
         if let Some(device) = self.plan.resolved_device {
             self.unicast
@@ -308,7 +286,6 @@ impl Member {
         sent
     }
 
-    /// Updates the state change counters from the virtual router's current state.
     pub(crate) fn record_state(
         &mut self,
         router: &VirtualRouter,

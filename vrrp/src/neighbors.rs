@@ -35,7 +35,6 @@ pub(crate) struct NeighborChange {
     pub(crate) router_timeout: Option<(String, Duration)>,
 }
 
-/// All tracked neighbours of a redundancy group.
 #[derive(Debug)]
 pub(crate) struct Neighbors {
     interval: Duration,
@@ -51,7 +50,6 @@ struct Neighbor {
     tracker: NeighborTracker,
     /// The probe sockets; `None` while the device is missing or they cannot be opened.
     sockets: Option<ProbeSockets>,
-    /// The MAC address from which the neighbour last replied.
     mac: Option<MacAddr>,
     /// The statistics of probes and their replies, without BFD, which only `tracker` counts.
     prober: Prober,
@@ -94,12 +92,10 @@ impl Neighbors {
             let count = u32::try_from(on_device.count()).unwrap_or(u32::MAX);
             // The neighbours on one device share the probe rate of a single one, because some switches disable a port
             // that sends too much ARP.
-            let floor = if tracked.plan.probes_host() {
-                MIN_HOST_PROBE_INTERVAL
-            } else {
-                Duration::ZERO
-            };
-            let interval = interval.max(MIN_TRACKING_INTERVAL * count).max(floor);
+            let mut interval = interval.max(MIN_TRACKING_INTERVAL * count);
+            if tracked.plan.probes_host() {
+                interval = interval.max(MIN_HOST_PROBE_INTERVAL);
+            }
             tracked.tracker.set_interval(interval);
         }
         for left in &mut before {
@@ -170,11 +166,11 @@ impl Neighbors {
         let tracked = self.tracked.iter().filter(|it| !it.plan.is_other_router);
         let lost = tracked
             .filter(|neighbor| neighbor.tracker.reachability() == NeighborReachability::Lost);
-        let doubts = lost.map(|lost| {
+        let skews = lost.map(|lost| {
             lost.decisive_bfd()
                 .map_or(lost.tracker.interval() / 4, BfdSession::detection_skew)
         });
-        doubts.max().unwrap_or_default()
+        skews.max().unwrap_or_default()
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {

@@ -23,7 +23,6 @@ pub(crate) struct PeerSocket {
     /// The local address to bind to before connecting, for a socket that can be bound only once that address exists.
     deferred_bind_address: Option<SockAddr>,
     connected: bool,
-    /// The name of the Linux device to which the socket must be bound.
     device: Option<String>,
 }
 

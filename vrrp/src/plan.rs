@@ -157,7 +157,7 @@ impl GroupPlan {
 /// The configuration of one virtual router: a VRID of one address family on one device.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct MemberPlan {
-    /// The network-interface on which VRRP runs, or the device's first one if it runs on none.
+    /// The global ID of the network-interface on which VRRP runs, or the device's first one if it runs on none.
     pub giid: Giid,
     /// All network-interfaces of the device.
     pub interfaces: Vec<Giid>,
@@ -177,7 +177,7 @@ pub struct MemberPlan {
     pub announced: Vec<(VlanId, IpAddr)>,
     /// The longest time between two announcements of the virtual addresses.
     pub max_refresh_interval: Duration,
-    /// The virtual addresses on the interface `giid`.
+    /// The virtual addresses on the network-interface on which VRRP runs.
     pub addresses: VirtualAddresses,
     /// This node's own addresses on the interface, in the virtual router's family, at which it accepts unicast
     /// advertisements.
@@ -215,7 +215,7 @@ impl MemberPlan {
 pub enum VirtualAddresses {
     /// The addresses of an IPv4 virtual router.
     V4 {
-        /// The source address of advertisements: this node's utility address on the interface.
+        /// The source address of advertisements: this node's own (non-virtual) address on the interface.
         source: Ipv4Addr,
         /// The virtual IPv4 addresses.
         addresses: Vec<Ipv4Addr>,
@@ -286,10 +286,8 @@ impl VirtualAddresses {
 /// It resembles the virtual MAC address for readability, but is not an interface identifier derived from it, which RFC
 /// 9568 §7.4 forbids.
 pub const fn virtual_link_local(vrid: Vrid) -> Ipv6Addr {
-    let [high, low] = [0x02, vrid.get()];
-    Ipv6Addr::from_octets([
-        0xfe, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0x5e, 0x00, high, low,
-    ])
+    let last = u16::from_be_bytes([0x02, vrid.get()]);
+    Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0x5e00, last)
 }
 
 /// A tracked neighbour on a shared interface, or a host behind one, which is probed to test the network's reachability.

@@ -6,6 +6,7 @@
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
+use nix::errno::Errno;
 use nix::sys::socket::{
     AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, recv,
 };
@@ -33,8 +34,7 @@ pub struct Device {
     pub vlan: VlanId,
 }
 
-/// A pair of packet sockets on one device: one receives the frames that a filter selects, and the other sends arbitrary
-/// frames.
+/// Two packet sockets on one device: one receives the frames that a filter selects, and the other sends any frame.
 #[derive(Debug)]
 pub(crate) struct FramePort {
     receiver: Socket,
@@ -180,15 +180,7 @@ fn set_packet_option<T>(socket: &Socket, option: libc::c_int, value: &T) -> io::
             socklen_of::<T>(),
         )
     };
-    check_result(result)
-}
-
-fn check_result(result: libc::c_int) -> io::Result<()> {
-    if result < 0 {
-        Err(io::Error::last_os_error())
-    } else {
-        Ok(())
-    }
+    Ok(Errno::result(result).map(drop)?)
 }
 
 /// Reads the next packet, truncated to `buffer`; `WouldBlock` if there is none.
@@ -247,7 +239,7 @@ impl LinkStateQuery {
         // SAFETY: SIOCGIFFLAGS reads the name from and writes the flags to the request it is given.
         let result =
             unsafe { libc::ioctl(self.0.as_raw_fd(), libc::SIOCGIFFLAGS, &raw mut request) };
-        check_result(result)?;
+        Errno::result(result)?;
         // SAFETY: the call above has filled in the flags.
         let flags = unsafe { request.ifr_ifru.ifru_flags };
         let needed = libc::IFF_UP | libc::IFF_RUNNING;
@@ -261,7 +253,7 @@ impl LinkStateQuery {
         let mut request = ifreq_for(device)?;
         request.ifr_ifru.ifru_data = value.as_mut_ptr().cast();
         // SAFETY: the request points to a `struct ethtool_value`, two 32-bit words, which outlives the call.
-        check_result(unsafe {
+        Errno::result(unsafe {
             libc::ioctl(self.0.as_raw_fd(), libc::SIOCETHTOOL, &raw mut request)
         })?;
         let [_, carrier] = value;

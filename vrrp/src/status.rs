@@ -39,22 +39,13 @@ pub enum Scheduling {
 
 impl fmt::Display for Scheduling {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const REAL_TIME_HINT: &str = "grant CAP_SYS_NICE, or LimitRTPRIO=50 in a systemd unit";
-        match self {
-            Self::Fifo(priority) => write!(f, "in real time, priority {priority}"),
-            Self::ShortSlices { refusal } => {
-                write!(
-                    f,
-                    "in the shortest slices, real time is refused ({refusal}): {REAL_TIME_HINT}"
-                )
-            }
-            Self::Normal { refusal } => {
-                write!(
-                    f,
-                    "as any other thread, real time is refused ({refusal}): {REAL_TIME_HINT}"
-                )
-            }
-        }
+        const HINT: &str = "grant CAP_SYS_NICE, or LimitRTPRIO=50 in a systemd unit";
+        let (how, refusal) = match self {
+            Self::Fifo(priority) => return write!(f, "in real time, priority {priority}"),
+            Self::ShortSlices { refusal } => ("in the shortest slices", refusal),
+            Self::Normal { refusal } => ("as any other thread", refusal),
+        };
+        write!(f, "{how}, real time is refused ({refusal}): {HINT}")
     }
 }
 
@@ -260,8 +251,7 @@ pub struct NeighborStatus {
     pub device: String,
     /// The amount subtracted from the priority while the neighbour is unreachable.
     pub weight: u8,
-    /// Whether the neighbour is the other VRRP router, whose loss does not indicate a reachability problem of either
-    /// node.
+    /// Whether the neighbour is the other VRRP router, whose loss shows no reachability problem of either node.
     pub is_other_router: bool,
     /// The neighbour's current reachability.
     pub reachability: NeighborReachability,
@@ -280,7 +270,7 @@ pub struct NeighborStatus {
 /// The status and counters of one virtual router.
 #[derive(Clone, Debug)]
 pub struct MemberStatus {
-    /// The network-interface on which VRRP runs, or the device's first one if it runs on none.
+    /// The global ID of the network-interface on which VRRP runs, or the device's first one if it runs on none.
     pub giid: Giid,
     /// All network-interfaces of the device.
     pub interfaces: Vec<Giid>,

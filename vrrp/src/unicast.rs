@@ -24,7 +24,6 @@ pub(crate) struct PeerPort {
     pub(crate) reply_socket: Option<Arc<FramePort>>,
 }
 
-/// The unicast peers of one virtual router.
 #[derive(Debug, Default)]
 pub(crate) struct UnicastPeers(Vec<(PeerPort, PeerResolution)>);
 
@@ -81,8 +80,7 @@ impl UnicastPeers {
     }
 }
 
-/// Converts `address` to an integer, so that XOR can find the local address with the longest prefix in common with a
-/// peer.
+/// Converts `address` to an integer, so that XOR finds the local address with the longest prefix shared with a peer.
 fn ip_to_bits(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(ip) => ip.to_bits().into(),
@@ -90,10 +88,8 @@ fn ip_to_bits(address: IpAddr) -> u128 {
     }
 }
 
-/// The address resolution state of a unicast peer.
 #[derive(Clone, Debug, Default)]
 struct PeerResolution {
-    /// The MAC address from which the peer last replied.
     mac: Option<MacAddr>,
     prober: Prober,
 }

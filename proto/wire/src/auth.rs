@@ -54,16 +54,13 @@ impl From<Option<[u8; 32]>> for PairKey {
 }
 
 impl PairKey {
-    /// Derives a secret for `purpose` that is the same on both nodes and does not reveal the key; empty if there is no
-    /// key.
+    /// Derives a secret for `purpose` that both nodes share and that does not reveal the key; empty without a key.
     pub fn derive_secret(&self, purpose: &str) -> Vec<u8> {
         let keys = self.0.load();
         // No heartbeat starts with this prefix, so the result is never a valid heartbeat HMAC.
         let label = ["derived for ", purpose].concat();
-        let signed = keys
-            .current
-            .as_ref()
-            .map(|key| hmac::sign(key, label.as_bytes()));
+        let key = keys.current.as_ref();
+        let signed = key.map(|key| hmac::sign(key, label.as_bytes()));
         signed.map(|tag| tag.as_ref().to_vec()).unwrap_or_default()
     }
 
@@ -118,11 +115,15 @@ impl Authenticator {
         let (body, tag) = bytes
             .split_last_chunk::<TAG_LEN>()
             .ok_or(DecodeError::Length)?;
-        if has_valid_tag((body, tag), current) {
+        let is_signed_by = |key: &hmac::Key| {
+            let signed = hmac::sign(key, body);
+            let expected = signed.as_ref().first_chunk::<TAG_LEN>();
+            expected.is_some_and(|expected| constant_time_eq(expected, tag))
+        };
+        if is_signed_by(current) {
             if keys.previous.is_some() {
-                let current = Some(current.clone());
                 let alone = Arc::new(SigningKeys {
-                    current,
+                    current: Some(current.clone()),
                     previous: None,
                 });
                 // Drop the previous key, unless there was another rotation meanwhile.
@@ -130,24 +131,30 @@ impl Authenticator {
             }
             return Ok(body);
         }
-        let is_former = keys.previous.as_ref();
-        let is_former = is_former.is_some_and(|former| has_valid_tag((body, tag), former));
-        is_former.then_some(body).ok_or(DecodeError::Signature)
+        let is_valid = keys.previous.as_ref().is_some_and(is_signed_by);
+        is_valid.then_some(body).ok_or(DecodeError::Signature)
     }
 }
 
-fn has_valid_tag((body, tag): (&[u8], &[u8; TAG_LEN]), key: &hmac::Key) -> bool {
-    let signed = hmac::sign(key, body);
-    let expected = signed.as_ref().first_chunk::<TAG_LEN>();
-    expected.is_some_and(|expected| constant_time_eq(expected, tag))
+/// A cursor over the unread bytes of a heartbeat or fabric message.
+pub(crate) struct Reader<'a>(pub(crate) &'a [u8]);
+
+impl Reader<'_> {
+    pub(crate) fn read_array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
+        let (bytes, rest) = self.0.split_first_chunk::<N>().ok_or(DecodeError::Length)?;
+        self.0 = rest;
+        Ok(*bytes)
+    }
+
+    pub(crate) fn read_u64(&mut self) -> Result<u64, DecodeError> {
+        self.read_array().map(u64::from_be_bytes)
+    }
 }
 
 /// Compares two tags in constant time, to prevent timing attacks.
 pub(crate) fn constant_time_eq(left: &[u8; TAG_LEN], right: &[u8; TAG_LEN]) -> bool {
-    left.iter()
-        .zip(right)
-        .fold(0, |differences, (a, b)| differences | (a ^ b))
-        == 0
+    let pairs = left.iter().zip(right);
+    pairs.fold(0, |differences, (a, b)| differences | (a ^ b)) == 0
 }
 
 #[cfg(test)]

@@ -43,15 +43,6 @@ impl HopMode {
             Self::Multihop => MULTIHOP_PORT,
         }
     }
-
-    /// The session type that uses the UDP destination `port`, if any.
-    const fn from_port(port: u16) -> Option<Self> {
-        match port {
-            PORT => Some(Self::SingleHop),
-            MULTIHOP_PORT => Some(Self::Multihop),
-            _ => None,
-        }
-    }
 }
 
 const VERSION: u8 = 1;
@@ -134,10 +125,8 @@ fn hop_mode(packet: &IpPacket) -> Option<HopMode> {
     let Payload::Udp { dst_port, .. } = packet.payload else {
         return None;
     };
-    packet
-        .fragment
-        .is_none()
-        .then(|| HopMode::from_port(dst_port))?
+    let mut modes = [HopMode::SingleHop, HopMode::Multihop].into_iter();
+    modes.find(|mode| mode.port() == dst_port && packet.fragment.is_none())
 }
 
 /// Parses a BFD control packet from a UDP payload.
@@ -194,14 +183,10 @@ pub fn encode(control: &ControlPacket) -> [u8; PACKET_LEN] {
     ];
     let mut message = [0; PACKET_LEN];
     let (head, rest) = message.split_at_mut(4);
-    head.copy_from_slice(&[
-        VERSION << 5 | control.diagnostic.code(),
-        flags,
-        control.detect_mult,
-        24,
-    ]);
-    for (place, number) in rest.chunks_exact_mut(4).zip(numbers) {
-        place.copy_from_slice(&number.to_be_bytes());
+    let first = VERSION << 5 | control.diagnostic.code();
+    head.copy_from_slice(&[first, flags, control.detect_mult, 24]);
+    for (field, number) in rest.chunks_exact_mut(4).zip(numbers) {
+        field.copy_from_slice(&number.to_be_bytes());
     }
     message
 }

@@ -3,6 +3,8 @@
 //! The optimiser removes the bounds checks for fixed-size arrays and constant offsets, so parsers may read field by
 //! field.
 
+use std::net::IpAddr;
+
 #[inline]
 pub(crate) fn array_at<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
     bytes.get(at..)?.first_chunk().copied()
@@ -34,6 +36,19 @@ pub(crate) fn put<const N: usize>(bytes: &mut [u8], at: usize, value: [u8; N]) -
 #[inline]
 pub(crate) fn put16(bytes: &mut [u8], at: usize, value: u16) -> Option<()> {
     put(bytes, at, value.to_be_bytes())
+}
+
+/// Reads an IP address from exactly 4 or 16 bytes.
+pub(crate) fn parse_ip(bytes: &[u8]) -> Option<IpAddr> {
+    let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from).ok();
+    v4.or_else(|| <[u8; 16]>::try_from(bytes).map(IpAddr::from).ok())
+}
+
+pub(crate) fn append_ip(out: &mut Vec<u8>, address: IpAddr) {
+    match address {
+        IpAddr::V4(ip) => out.extend(ip.octets()),
+        IpAddr::V6(ip) => out.extend(ip.octets()),
+    }
 }
 
 #[cfg(test)]

@@ -59,15 +59,8 @@ impl Sum {
         protocol: Protocol,
         length: u32,
     ) -> Self {
-        self.add_bytes(&ends.0.octets())
-            .add_bytes(&ends.1.octets())
-            .add_u16(u16::from(protocol.0))
-            .add_u32(length)
-    }
-
-    #[inline]
-    fn add_u32(self, long: u32) -> Self {
-        Self(self.0 + u64::from(long))
+        let addresses = self.add_bytes(&ends.0.octets()).add_bytes(&ends.1.octets());
+        Self(addresses.0 + u64::from(protocol.0) + u64::from(length))
     }
 
     /// The one's-complement sum, folded to 16 bits.
@@ -174,13 +167,17 @@ pub fn transport(src: IpAddr, dst: IpAddr, protocol: Protocol, message: &[u8]) -
         .map(|sum| sum.add_bytes(message).checksum())
 }
 
+/// The sum with which a transport checksum starts: that of the pseudo-header, which only IPv4's ICMP lacks.
+#[inline]
+pub(crate) fn initial_sum(src: IpAddr, dst: IpAddr, protocol: Protocol, len: usize) -> Option<Sum> {
+    match protocol {
+        Protocol::ICMP => Some(Sum::new()),
+        _ => pseudo_header_sum(src, dst, protocol, len),
+    }
+}
+
 /// The sum of the pseudo-header. `None` if the addresses are of different families or the length exceeds 32 bits.
-pub(crate) fn pseudo_header_sum(
-    src: IpAddr,
-    dst: IpAddr,
-    protocol: Protocol,
-    length: usize,
-) -> Option<Sum> {
+fn pseudo_header_sum(src: IpAddr, dst: IpAddr, protocol: Protocol, length: usize) -> Option<Sum> {
     let length = u32::try_from(length).ok()?;
     match (src, dst) {
         (IpAddr::V4(src), IpAddr::V4(dst)) => {

@@ -118,10 +118,7 @@ impl Message {
     /// Creates a DHCP message with unspecified IP addresses and only the message type option.
     pub fn new(kind: MessageType, xid: u32, chaddr: MacAddr) -> Self {
         Self {
-            is_reply: matches!(
-                kind,
-                MessageType::OFFER | MessageType::ACK | MessageType::NAK
-            ),
+            is_reply: [MessageType::OFFER, MessageType::ACK, MessageType::NAK].contains(&kind),
             hops: 0,
             xid,
             secs: 0,
@@ -205,10 +202,7 @@ impl Message {
 
     /// The message type; `None` for BOOTP.
     pub fn kind(&self) -> Option<MessageType> {
-        self.get(option::MESSAGE_TYPE)?
-            .first()
-            .copied()
-            .map(MessageType)
+        Some(MessageType(*self.get(option::MESSAGE_TYPE)?.first()?))
     }
 
     /// The value of the DHCP option `code`, if present.

@@ -16,7 +16,7 @@ use core::sync::atomic::{AtomicU64, Ordering};
 
 use types::{Giid, NodeId};
 
-use crate::auth::{Authenticator, PairKey};
+use crate::auth::{Authenticator, PairKey, Reader};
 pub use crate::auth::{DecodeError, TAG_LEN};
 pub use replay_window::{MessageId, ReplayWindow};
 
@@ -81,8 +81,7 @@ pub struct Codec {
 }
 
 impl Codec {
-    /// Creates the codec of `node` for one redundancy group in one cluster. `incarnation` must increase with each
-    /// process run.
+    /// Creates the codec of `node` for one redundancy group. `incarnation` must increase with each process run.
     pub fn new(
         cluster: &str,
         group: &str,
@@ -118,10 +117,10 @@ impl Codec {
     }
 
     /// Encodes a fabric message with the requested and offered links into `out`, which is cleared first.
-    pub fn encode_link_sharing(&self, terms: &LinkSharing, receives_peer: bool, out: &mut Vec<u8>) {
+    pub fn encode_link_sharing(&self, links: &LinkSharing, receives_peer: bool, out: &mut Vec<u8>) {
         self.write_header(KIND_LINK_SHARING, out);
         out.push(receives_peer.into());
-        for interfaces in [&terms.requested, &terms.offered] {
+        for interfaces in [&links.requested, &links.offered] {
             let interfaces = interfaces.iter().take(usize::from(u8::MAX));
             out.push(u8::try_from(interfaces.len()).unwrap_or(0));
             out.extend(interfaces.flat_map(|interface| interface.0.to_be_bytes()));
@@ -140,71 +139,52 @@ impl Codec {
 
     /// Verifies the signature, then decodes a message and its sequence number.
     pub fn decode<'a>(&self, bytes: &'a [u8]) -> Result<(MessageId, Message<'a>), DecodeError> {
-        let ([kind, node], body) = split_array(self.authenticator.verify(bytes)?)?;
-        let (cluster, body) = split_array(body)?;
-        if u64::from_be_bytes(cluster) != self.authenticator.cluster_id() {
+        let mut reader = Reader(self.authenticator.verify(bytes)?);
+        let [kind, node] = reader.read_array()?;
+        if reader.read_u64()? != self.authenticator.cluster_id() {
             return Err(DecodeError::Cluster);
         }
         if node == self.node.0 {
             return Err(DecodeError::Field("node"));
         }
-        let (incarnation, body) = split_array(body)?;
-        let (number, body) = split_array(body)?;
         let id = MessageId {
-            incarnation: u32::from_be_bytes(incarnation),
-            sequence: u64::from_be_bytes(number),
+            incarnation: u32::from_be_bytes(reader.read_array()?),
+            sequence: reader.read_u64()?,
         };
-        let message = match kind {
-            KIND_LINK_FRAME | KIND_SESSION_FRAME => {
-                let (interface, body) = split_array(body)?;
-                let (offload, frame) = split_array(body)?;
-                Message::Frame {
-                    reason: if kind == KIND_LINK_FRAME {
-                        RelayReason::SharedLink
-                    } else {
-                        RelayReason::SessionOwner
-                    },
-                    interface: Giid(u16::from_be_bytes(interface)),
-                    offload,
-                    frame,
-                }
-            }
-            KIND_LINK_SHARING => {
-                let ([hears], body) = split_array(body)?;
-                let receives_peer = match hears {
-                    0 => false,
-                    1 => true,
-                    2.. => return Err(DecodeError::Field("hears")),
-                };
-                let (requested, body) = read_interfaces(body)?;
-                let (offered, []) = read_interfaces(body)? else {
-                    return Err(DecodeError::Length);
-                };
-                Message::LinkSharing {
-                    links: LinkSharing { requested, offered },
-                    receives_peer,
-                }
-            }
+        let reason = match kind {
+            KIND_LINK_FRAME => RelayReason::SharedLink,
+            KIND_SESSION_FRAME => RelayReason::SessionOwner,
+            KIND_LINK_SHARING => return Ok((id, read_link_sharing(&mut reader)?)),
             other => return Err(DecodeError::Version(other)),
+        };
+        let message = Message::Frame {
+            reason,
+            interface: Giid(u16::from_be_bytes(reader.read_array()?)),
+            offload: reader.read_array()?,
+            frame: reader.0,
         };
         Ok((id, message))
     }
 }
 
-fn split_array<const N: usize>(bytes: &[u8]) -> Result<([u8; N], &[u8]), DecodeError> {
-    let (taken, rest) = bytes.split_first_chunk::<N>().ok_or(DecodeError::Length)?;
-    Ok((*taken, rest))
+fn read_link_sharing(reader: &mut Reader<'_>) -> Result<Message<'static>, DecodeError> {
+    let [flag @ (0 | 1)] = reader.read_array::<1>()? else {
+        return Err(DecodeError::Field("hears"));
+    };
+    let (requested, offered) = (read_interfaces(reader)?, read_interfaces(reader)?);
+    if !reader.0.is_empty() {
+        return Err(DecodeError::Length);
+    }
+    Ok(Message::LinkSharing {
+        links: LinkSharing { requested, offered },
+        receives_peer: flag == 1,
+    })
 }
 
-fn read_interfaces(bytes: &[u8]) -> Result<(Vec<Giid>, &[u8]), DecodeError> {
-    let ([count], mut rest) = split_array(bytes)?;
-    let mut interfaces = Vec::with_capacity(usize::from(count));
-    for _ in 0..count {
-        let (interface, after) = split_array(rest)?;
-        interfaces.push(Giid(u16::from_be_bytes(interface)));
-        rest = after;
-    }
-    Ok((interfaces, rest))
+fn read_interfaces(reader: &mut Reader<'_>) -> Result<Vec<Giid>, DecodeError> {
+    let [count] = reader.read_array()?;
+    let read = |_| Ok(Giid(u16::from_be_bytes(reader.read_array()?)));
+    (0..count).map(read).collect()
 }
 
 #[cfg(test)]

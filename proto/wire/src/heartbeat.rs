@@ -16,15 +16,16 @@ use std::time::Duration;
 use types::extensions::Extensions;
 use types::{Epoch, NodeId, PeerState, SwitchoverReason};
 
-use crate::auth::{Authenticator, PairKey};
+use crate::auth::{Authenticator, PairKey, Reader};
 pub use crate::auth::{DecodeError, TAG_LEN};
+use crate::bytes::append_ip;
 
 /// The version of the heartbeat format, sent as the first byte.
 pub const VERSION: u8 = 1;
 /// The maximum number of advertisement source addresses in a heartbeat.
 pub const MAX_VRRP_SOURCES: usize = 64;
 
-/// The fields of a heartbeat.
+/// The fields of the heartbeat that the two nodes of a pair exchange on their HA links.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct HeartbeatFields {
     /// The ID of the sending node.
@@ -33,8 +34,7 @@ pub struct HeartbeatFields {
     pub state: PeerState,
     /// The sender's configured priority, 1 to 255.
     pub priority: u8,
-    /// The sender's priority penalty for unreachable tracked neighbours and links that are down. Omitted on the wire if
-    /// 0.
+    /// The sender's priority penalty for unreachable tracked neighbours and links that are down; not sent if 0.
     pub penalty: u16,
     /// Why the sender released the active role, unless it has regained it since. Omitted on the wire if `None`.
     pub switchover_reason: Option<SwitchoverReason>,
@@ -55,9 +55,9 @@ pub struct HeartbeatFields {
 }
 
 /// The echo of a received heartbeat, which measures the round-trip time and confirms two-way connectivity.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Echo {
-    /// The incarnation of the echoed heartbeat's sender.
+    /// The incarnation (process run) of the echoed heartbeat's sender.
     pub incarnation: u64,
     /// When the echoed heartbeat was sent, in nanoseconds of its sender's clock.
     pub sent_at_ns: u64,
@@ -88,11 +88,7 @@ impl Codec {
         out.extend([VERSION, datagram.node.0, state, datagram.priority]);
         let interval = u32::try_from(datagram.interval.as_micros()).unwrap_or(u32::MAX);
         out.extend(interval.to_be_bytes());
-        let echo = datagram.echo.unwrap_or(Echo {
-            incarnation: 0,
-            sent_at_ns: 0,
-            held_ns: 0,
-        });
+        let echo = datagram.echo.unwrap_or_default();
         for number in [
             self.0.cluster_id(),
             datagram.incarnation,
@@ -108,16 +104,8 @@ impl Codec {
         let sources = datagram.vrrp_sources.iter().take(MAX_VRRP_SOURCES);
         out.push(u8::try_from(sources.len()).unwrap_or(0));
         for source in sources {
-            match source {
-                IpAddr::V4(address) => {
-                    out.push(4);
-                    out.extend(address.octets());
-                }
-                IpAddr::V6(address) => {
-                    out.push(6);
-                    out.extend(address.octets());
-                }
-            }
+            out.push(if source.is_ipv4() { 4 } else { 6 });
+            append_ip(out, *source);
         }
         if datagram.penalty > 0 || datagram.switchover_reason.is_some() {
             out.extend(datagram.penalty.to_be_bytes());
@@ -143,12 +131,17 @@ impl Codec {
         if reader.read_u64()? != self.0.cluster_id() {
             return Err(DecodeError::Cluster);
         }
-        let [boot, sequence, epoch, sent_at_ns] = reader.read_u64s()?;
-        let [echo_boot, echo_sent_at, held_ns] = reader.read_u64s()?;
+        let mut next = || reader.read_u64();
+        let [boot, sequence, epoch, sent_at_ns] = [next()?, next()?, next()?, next()?];
+        let echo = Echo {
+            incarnation: next()?,
+            sent_at_ns: next()?,
+            held_ns: next()?,
+        };
         let [count] = reader.read_array()?;
         let mut sources = Vec::with_capacity(usize::from(count).min(MAX_VRRP_SOURCES));
         for _ in 0..count {
-            sources.push(reader.read_address()?);
+            sources.push(read_address(reader)?);
         }
         let (penalty, switchover_reason) = decode_trailer(reader.0)?;
         let state = match state {
@@ -171,11 +164,7 @@ impl Codec {
             incarnation: require_non_zero(boot, "boot")?,
             sequence,
             sent_at_ns,
-            echo: (echo_boot != 0).then_some(Echo {
-                incarnation: echo_boot,
-                sent_at_ns: echo_sent_at,
-                held_ns,
-            }),
+            echo: (echo.incarnation != 0).then_some(echo),
             vrrp_sources: if sources.len() > MAX_VRRP_SOURCES {
                 return Err(DecodeError::Field("sources"));
             } else {
@@ -185,7 +174,6 @@ impl Codec {
     }
 }
 
-/// Decodes the optional penalty and switchover reason at the end of a heartbeat.
 fn decode_trailer(bytes: &[u8]) -> Result<(u16, Option<SwitchoverReason>), DecodeError> {
     match *bytes {
         [] => Ok((0, None)),
@@ -234,41 +222,15 @@ fn require_non_zero<T: PartialEq + Default>(
     value: T,
     field: &'static str,
 ) -> Result<T, DecodeError> {
-    if value == T::default() {
-        Err(DecodeError::Field(field))
-    } else {
-        Ok(value)
-    }
+    let is_set = value != T::default();
+    is_set.then_some(value).ok_or(DecodeError::Field(field))
 }
 
-/// A cursor over the unread bytes of a heartbeat.
-struct Reader<'a>(&'a [u8]);
-
-impl Reader<'_> {
-    fn read_array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
-        let (bytes, rest) = self.0.split_first_chunk::<N>().ok_or(DecodeError::Length)?;
-        self.0 = rest;
-        Ok(*bytes)
-    }
-
-    fn read_u64(&mut self) -> Result<u64, DecodeError> {
-        self.read_array().map(u64::from_be_bytes)
-    }
-
-    fn read_u64s<const N: usize>(&mut self) -> Result<[u64; N], DecodeError> {
-        let mut numbers = [0; N];
-        for number in &mut numbers {
-            *number = self.read_u64()?;
-        }
-        Ok(numbers)
-    }
-
-    fn read_address(&mut self) -> Result<IpAddr, DecodeError> {
-        match self.read_array()? {
-            [4] => self.read_array::<4>().map(IpAddr::from),
-            [6] => self.read_array::<16>().map(IpAddr::from),
-            [_] => Err(DecodeError::Field("source")),
-        }
+fn read_address(reader: &mut Reader<'_>) -> Result<IpAddr, DecodeError> {
+    match reader.read_array()? {
+        [4] => reader.read_array::<4>().map(IpAddr::from),
+        [6] => reader.read_array::<16>().map(IpAddr::from),
+        [_] => Err(DecodeError::Field("source")),
     }
 }
 

@@ -13,9 +13,7 @@ pub use echo::EchoCodec;
 
 /// The length of the header of ICMP echo and error messages, in bytes.
 pub const HEADER_LEN: usize = 8;
-/// The offset of the checksum in an ICMP message.
 pub(crate) const CHECKSUM_OFFSET: usize = 2;
-/// The offset of the identifier in an ICMP echo message.
 pub(crate) const IDENTIFIER_OFFSET: usize = 4;
 
 pub(crate) mod v4 {
@@ -48,6 +46,15 @@ pub fn is_echo(protocol: Protocol, message: &[u8], is_request: bool) -> bool {
         (_, false) => v4::ECHO_REPLY,
     };
     message.len() >= HEADER_LEN && message.starts_with(&[kind, 0])
+}
+
+/// `Some(true)` if the ICMP or ICMPv6 type `kind` is an echo request, and `Some(false)` if it is an echo reply.
+pub(crate) const fn is_echo_request(protocol: Protocol, kind: u8) -> Option<bool> {
+    match (protocol, kind) {
+        (Protocol::ICMP, v4::ECHO_REQUEST) | (Protocol::ICMPV6, v6::ECHO_REQUEST) => Some(true),
+        (Protocol::ICMP, v4::ECHO_REPLY) | (Protocol::ICMPV6, v6::ECHO_REPLY) => Some(false),
+        _ => None,
+    }
 }
 
 /// The kind of a received ICMP error. Codes are ICMP or ICMPv6 codes, depending on the packet's IP version.

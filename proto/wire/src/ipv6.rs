@@ -136,13 +136,8 @@ fn skip_extensions(first: u8, payload: &[u8]) -> Result<UpperLayer, DropReason> 
             }
         }
         let [following, length] = array_at(extension, 0).ok_or(DropReason::Malformed)?;
-        // The second byte is the length in 8-byte units, excluding the first unit; a fragment header has a fixed
-        // length.
-        let units = if next == FRAGMENT {
-            0
-        } else {
-            usize::from(length)
-        };
+        // The length is in 8-byte units, excluding the first unit; a fragment header has a fixed length.
+        let units = usize::from(if next == FRAGMENT { 0 } else { length });
         next = following;
         offset += (units + 1) * 8;
         if offset > payload.len() {

@@ -29,7 +29,7 @@ pub struct Hello {
     pub node: NodeId,
     /// The network-interface on which the hello was sent.
     pub interface: Giid,
-    /// Whether the sender receives the other node's hellos on this interface (flag 1).
+    /// Whether the sender receives the other node's link hellos on this interface (flag value 1).
     pub receives_peer: bool,
     /// One host that replies to the sender's probes for each interface on which link hellos are lost.
     pub reachable_hosts: Vec<(Giid, IpAddr)>,
@@ -73,8 +73,7 @@ impl Codec {
         frame
     }
 
-    /// Parses a link hello of this redundancy group into its source MAC address and content; `None` for any other
-    /// frame.
+    /// Parses a link hello of this redundancy group into its source MAC address and content; else returns `None`.
     pub fn parse(&self, frame: &[u8]) -> Option<(MacAddr, Hello)> {
         let (src, _) = liveness::parse(frame).filter(|(_, it)| *it == self.liveness_header())?;
         let (length, rest) = frame.get(HEADER_LEN..)?.split_first_chunk()?;

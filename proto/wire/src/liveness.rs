@@ -27,7 +27,7 @@ pub struct Message {
     pub is_ipv6: bool,
     /// The VRID of the probed virtual router.
     pub vrid: u8,
-    /// The incarnation of the probed process, as sent in its heartbeats.
+    /// The incarnation (start time) of the probed process, as sent in its heartbeats.
     pub incarnation: u64,
 }
 

@@ -91,14 +91,9 @@ fn write_frame(
 }
 
 fn append_with_checksum(out: &mut Vec<u8>, start: Sum, before: &[u8], after: &[u8]) {
+    let checksum = start.add_bytes(before).add_bytes(after).checksum();
     out.extend_from_slice(before);
-    out.extend_from_slice(
-        &start
-            .add_bytes(before)
-            .add_bytes(after)
-            .checksum()
-            .to_be_bytes(),
-    );
+    out.extend(checksum.to_be_bytes());
     out.extend_from_slice(after);
 }
 

@@ -9,8 +9,7 @@ use crate::bytes::{array_at, byte_at};
 
 /// The first byte of a PIM Register message: version 2, type 1 (RFC 7761 §4.9.3).
 const REGISTER_TYPE_BYTE: u8 = 0x21;
-/// The offset of the multicast group in a PIM Register message: the destination of the IPv4 packet after the 8-byte
-/// header.
+/// The offset of the multicast group in a PIM Register: the destination of the IPv4 packet after the 8-byte header.
 const GROUP_OFFSET: usize = 8 + 16;
 
 /// The multicast group of the encapsulated packet, if `packet` is an IPv4 PIM Register message or its first fragment.

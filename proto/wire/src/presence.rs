@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 use types::MacAddr;
 
 use crate::packet::{self, Frame, IpPacket, Payload};
-use crate::{arp, build, ethernet, ndp};
+use crate::{arp, build, ndp};
 
 pub use http::HttpProbe;
 
@@ -40,27 +40,18 @@ pub fn neighbor_request(
 ) -> Result<(), FamilyMismatch> {
     match (local_ip, target) {
         (IpAddr::V4(ip), IpAddr::V4(target)) => {
-            let local_ip = arp::HostAddresses { mac, ip };
-            match known {
-                Some(mac) => build::unicast_arp_request(
-                    out,
-                    local_ip,
-                    arp::HostAddresses { mac, ip: target },
-                ),
-                None => build::arp_request(out, local_ip, target),
+            let sender = arp::HostAddresses { mac, ip };
+            match known.map(|mac| arp::HostAddresses { mac, ip: target }) {
+                Some(neighbor) => build::unicast_arp_request(out, sender, neighbor),
+                None => build::arp_request(out, sender, target),
             }
         }
         (IpAddr::V6(ip), IpAddr::V6(target)) => {
-            let local_ip = ndp::HostAddresses { mac, ip };
-            match known.filter(|_| !ip.is_unspecified()) {
-                Some(mac) => {
-                    build::neighbor_solicitation_to(
-                        out,
-                        local_ip,
-                        ndp::HostAddresses { mac, ip: target },
-                    );
-                }
-                None => build::neighbor_solicitation(out, local_ip, target),
+            let sender = ndp::HostAddresses { mac, ip };
+            let known = known.filter(|_| !ip.is_unspecified());
+            match known.map(|mac| ndp::HostAddresses { mac, ip: target }) {
+                Some(neighbor) => build::neighbor_solicitation_to(out, sender, neighbor),
+                None => build::neighbor_solicitation(out, sender, target),
             }
         }
         (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => {
@@ -84,39 +75,29 @@ pub fn parse_neighbor_reply(frame: &[u8]) -> Option<(IpAddr, MacAddr)> {
         }
         Frame::Ip(packet) => {
             let Payload::Ndp(ndp::Message::NeighborAdvertisement {
-                target: found,
-                target_mac,
-                ..
+                target, target_mac, ..
             }) = packet.payload
             else {
                 return None;
             };
             // The reply to a unicast solicitation may omit the link-layer address option.
-            let sender = || ethernet::Header::parse(frame).map(|(header, _)| header.src);
-            Some((found.into(), target_mac.or_else(sender)?))
+            Some((target.into(), target_mac.unwrap_or(packet.src_mac)))
         }
     }
 }
 
-/// Writes a ping to `host` via the neighbour `via` into `out`. The low 16 bits of `number`, which differs for each
+/// Writes a ping to `target` via the neighbour `via` into `out`. The low 16 bits of `number`, which differs for each
 /// probe, are its sequence number.
 pub fn ping(
     out: &mut Vec<u8>,
     (mac, local_ip): (MacAddr, IpAddr),
-    (via, host): (MacAddr, IpAddr),
+    (via, target): (MacAddr, IpAddr),
     number: u64,
 ) -> Result<(), FamilyMismatch> {
     let sequence = u16::try_from(number & 0xffff).unwrap_or_default();
-    let written = build::echo_request(
-        out,
-        (mac, local_ip),
-        (via, host),
-        (PING_IDENTIFIER, sequence),
-    );
-    written.ok_or(FamilyMismatch {
-        local_ip,
-        target: host,
-    })
+    let echo = (PING_IDENTIFIER, sequence);
+    let written = build::echo_request(out, (mac, local_ip), (via, target), echo);
+    written.ok_or(FamilyMismatch { local_ip, target })
 }
 
 /// Whether `frame` is the reply from `host` to a [`ping`] sent from `local_ip`.
@@ -146,19 +127,17 @@ pub fn is_probe_reply(packet: &IpPacket) -> bool {
     is_answer && packet.fragment.is_none()
 }
 
-/// Writes a TCP SYN to `port` of `host`, via the neighbour `via`, into `out`. `number` must differ for each probe.
+/// Writes a TCP SYN to `port` of `target`, via the neighbour `via`, into `out`. `number` must differ for each probe.
 pub fn tcp_probe(
     out: &mut Vec<u8>,
     (mac, local_ip): (MacAddr, IpAddr),
-    (via, host): (MacAddr, IpAddr),
+    (via, target): (MacAddr, IpAddr),
     (port, number): (u16, u64),
 ) -> Result<(), FamilyMismatch> {
     let (src_port, sequence) = port_and_sequence(number);
     let ports = (src_port, port);
-    build::tcp_syn(out, (mac, local_ip), (via, host), ports, sequence).ok_or(FamilyMismatch {
-        local_ip,
-        target: host,
-    })
+    let written = build::tcp_syn(out, (mac, local_ip), (via, target), ports, sequence);
+    written.ok_or(FamilyMismatch { local_ip, target })
 }
 
 /// The source port and initial sequence number of the TCP probe with this `number`.
@@ -191,6 +170,7 @@ mod tests {
     use std::net::{Ipv4Addr, Ipv6Addr};
 
     use super::*;
+    use crate::ethernet;
     use crate::tcp::TcpFlags;
 
     const fn test_mac(last: u8) -> MacAddr {

@@ -30,8 +30,8 @@ const NONCE_OFFSET: usize = 24 + 2;
 
 /// Writes into `out` a conflict probe for `address`, sent from the device's own `mac`.
 pub fn write(out: &mut Vec<u8>, mac: MacAddr, address: IpAddr, probe: ConflictProbe) {
-    let [unheard, received] = MARKER_BYTES;
-    let mark = if probe.hears_us { received } else { unheard };
+    let [one_way, two_way] = MARKER_BYTES;
+    let mark = if probe.hears_us { two_way } else { one_way };
     let [.., high, middle, low, node] = ConflictProbe::truncate_epoch(probe.epoch).0.to_be_bytes();
     let payload = [mark, probe.links_down, high, middle, low, node];
     match address {

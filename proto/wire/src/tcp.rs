@@ -6,7 +6,6 @@ use crate::bytes::{be16, be32, byte_at};
 
 /// The length of a TCP header without options, in bytes.
 pub const HEADER_LEN: usize = 20;
-/// The offset of the checksum in the TCP header.
 pub(crate) const CHECKSUM_OFFSET: usize = 16;
 
 /// The TCP control bits (flags), as in byte 13 of the header.
@@ -71,7 +70,7 @@ impl fmt::Display for TcpFlags {
         if shown == Self::default() {
             return f.pad(".");
         }
-        let letters = [
+        let names = [
             (Self::FIN, "F"),
             (Self::SYN, "S"),
             (Self::RST, "R"),
@@ -79,9 +78,9 @@ impl fmt::Display for TcpFlags {
             (Self::ACK, "A"),
             (Self::URG, "U"),
         ];
-        for (flag, message) in letters {
+        for (flag, letter) in names {
             if self.has(flag) {
-                f.write_str(message)?;
+                f.write_str(letter)?;
             }
         }
         Ok(())

@@ -4,7 +4,6 @@ use crate::bytes::be16;
 
 /// The length of the UDP header, in bytes.
 pub const HEADER_LEN: usize = 8;
-/// The offset of the checksum in the UDP header.
 pub(crate) const CHECKSUM_OFFSET: usize = 6;
 
 /// The parsed fields of a UDP header.

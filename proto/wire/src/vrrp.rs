@@ -192,8 +192,7 @@ fn check_fixed_fields<const N: usize>(
 }
 
 impl<const N: usize> CheckedMessage<'_, N> {
-    /// Runs the receive checks that follow the checksum, except the one on the first IPv6 address, and returns the
-    /// header.
+    /// Runs the receive checks that follow the checksum, except the one on the first IPv6 address.
     fn validate_header(&self, configured: impl Fn(Vrid) -> bool) -> Result<Header, ReceiveError> {
         let [_, vrid, priority, count, high, low] =
             array_at(self.message, 0).ok_or(ReceiveError::Checksum)?;
@@ -223,12 +222,8 @@ pub(crate) fn write<const N: usize>(
     out: &mut Vec<u8>,
 ) {
     let interval = header.max_advertise_interval.min(MAX_INTERVAL_CS);
-    out.extend_from_slice(&[
-        VERSION_3_ADVERTISEMENT,
-        header.vrid.get(),
-        header.priority,
-        count,
-    ]);
+    let vrid = header.vrid.get();
+    out.extend_from_slice(&[VERSION_3_ADVERTISEMENT, vrid, header.priority, count]);
     out.extend_from_slice(&interval.to_be_bytes());
     out.extend_from_slice(&[0, 0]);
     for address in addresses {

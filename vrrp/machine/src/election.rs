@@ -20,8 +20,8 @@ pub enum ElectionResult {
     Yield,
 }
 
-const fn result_from_ordering(ours_to_theirs: Ordering) -> ElectionResult {
-    match ours_to_theirs {
+fn elect_greater<T: Ord>(local: &T, peer: &T) -> ElectionResult {
+    match local.cmp(peer) {
         Ordering::Less => ElectionResult::Yield,
         Ordering::Equal | Ordering::Greater => ElectionResult::Stay,
     }
@@ -30,19 +30,18 @@ const fn result_from_ordering(ours_to_theirs: Ordering) -> ElectionResult {
 /// Elects by RFC 9568 §6.4.3: the higher priority wins, then the greater address. `IpAddr` compares addresses of one
 /// family as unsigned numbers in network order, as required.
 pub fn elect_by_vrrp(local: (Priority, IpAddr), peer: (Priority, IpAddr)) -> ElectionResult {
-    result_from_ordering(local.cmp(&peer))
+    elect_greater(&local, &peer)
 }
 
 /// Elects by epoch: the later claim wins, whatever the priorities are. A node with more links wins by claiming a new
 /// epoch.
 pub fn elect_by_epoch(local: Epoch, peer: Epoch) -> ElectionResult {
-    result_from_ordering(local.cmp(&peer))
+    elect_greater(&local, &peer)
 }
 
-/// Elects between two nodes of a pair that receive only advertisements: the higher priority wins, then the greater node
-/// ID.
+/// Elects within a pair that receives only advertisements: the higher priority wins, then the greater node ID.
 pub fn elect_by_node_id(local: (Priority, NodeId), peer: (Priority, NodeId)) -> ElectionResult {
-    result_from_ordering(local.cmp(&peer))
+    elect_greater(&local, &peer)
 }
 
 #[cfg(test)]

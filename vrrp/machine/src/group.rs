@@ -91,13 +91,13 @@ pub struct Group {
     conflict: DualActiveState,
     probing: ProbeSchedule,
     priority_state: PriorityState,
-    /// Set while this node simulates its own failure for a drill.
+    /// Set while this node simulates its own failure for a drill (a failover test).
     simulated_failure: Option<SimulatedFailure>,
     /// Whether link failures are injected for a drill; see [`Event::InjectedFault`].
     is_fault_injected: bool,
     /// The highest epoch known to have been claimed for this group by any node.
     highest_epoch: Epoch,
-    /// The highest epoch known in the router's other redundancy groups.
+    /// The highest epoch known in the router's other redundancy groups, which the next claim must exceed.
     other_groups_epoch: Epoch,
     last_claimed_epoch: Epoch,
     /// The end of the hold time after startup, before which this node does not take over.
@@ -273,36 +273,20 @@ impl Group {
         }
     }
 
+    /// Enters Backup, and waits a full `Active_Down_Interval` before taking over, unless this is the address owner.
     fn startup(&mut self, now: Instant) -> Vec<Action> {
-        match self.role {
-            Role::Initialize => {
-                self.start_hold_ends_at = now + self.plan.start_hold;
-                self.start_listening(now)
-            }
-            Role::Backup(_) | Role::Active { .. } => Vec::new(),
+        if !matches!(self.role, Role::Initialize) {
+            return Vec::new();
         }
-    }
-
-    /// Enters Backup, and waits a full `Active_Down_Interval` before taking over, unless this router is the address
-    /// owner.
-    fn start_listening(&mut self, now: Instant) -> Vec<Action> {
+        self.start_hold_ends_at = now + self.plan.start_hold;
         let from = self.state_name();
         for member in self.members.iter_mut().filter(|member| member.link_up) {
             member.last_advert = None;
             member.handle_event(RouterEvent::Listen, now);
         }
         self.role = Role::Backup(BackupState::holding_until(self.start_hold_ends_at));
-        vec![
-            Action::Heartbeat,
-            self.report_transition(from, TransitionCause::Startup, now, now),
-        ]
-    }
-
-    fn shutdown(&mut self, now: Instant) -> Vec<Action> {
-        match self.role {
-            Role::Initialize => Vec::new(),
-            Role::Backup(_) | Role::Active { .. } => self.stop_members(now),
-        }
+        let report = self.report_transition(from, TransitionCause::Startup, now, now);
+        vec![Action::Heartbeat, report]
     }
 
     fn on_tick(&mut self, now: Instant) -> Vec<Action> {
@@ -338,10 +322,10 @@ impl Group {
     }
 
     /// Moves all virtual routers to Initialize; those that were Active send priority 0.
-    fn stop_members(&mut self, now: Instant) -> Vec<Action> {
+    fn shutdown(&mut self, now: Instant) -> Vec<Action> {
         let from = self.state_name();
         let forwards = match self.role {
-            Role::Initialize => false,
+            Role::Initialize => return Vec::new(),
             Role::Backup(backup) => backup.is_draining(),
             Role::Active { .. } => true,
         };
@@ -365,9 +349,17 @@ impl Group {
         self.plan.interval.active_down_interval(self.plan.priority)
     }
 
+    const fn is_active(&self) -> bool {
+        matches!(self.role, Role::Active { .. })
+    }
+
+    /// The members whose link is up.
+    fn linked(&self) -> impl Iterator<Item = MemberId> {
+        self.members.iter().filter(|it| it.link_up).map(|it| it.id)
+    }
+
     fn announce_all(&self) -> impl Iterator<Item = Action> {
-        let linked = self.members.iter().filter(|member| member.link_up);
-        linked.map(|member| Action::Announce { member: member.id })
+        self.linked().map(|member| Action::Announce { member })
     }
 
     fn report_transition(

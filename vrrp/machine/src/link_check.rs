@@ -131,10 +131,10 @@ impl DeviceCheck {
     }
 
     /// Advances the timers. Returns hellos, and at most two probes to stay below the ARP inspection limits of switches.
-    pub fn tick(&mut self, seen: TickInputs<'_>) -> Vec<LinkCheckFrame> {
+    pub fn tick(&mut self, inputs: TickInputs<'_>) -> Vec<LinkCheckFrame> {
         self.ticks = self.ticks.wrapping_add(1);
         let aged = self.peer.map(|(mac, age)| (mac, age + 1));
-        self.peer = aged.filter(|(_, age)| seen.has_carrier && *age < MAX_MISSED_HELLOS);
+        self.peer = aged.filter(|(_, age)| inputs.has_carrier && *age < MAX_MISSED_HELLOS);
         let period = self.networks.len().div_ceil(HELLOS_PER_TICK);
         let period = u32::try_from(period)
             .unwrap_or(MAX_HELLO_PERIOD_TICKS)
@@ -142,11 +142,11 @@ impl DeviceCheck {
         let timeout = self.peer.map_or(0, |_| MAX_MISSED_HELLOS * period);
         let mut frames = Vec::new();
         for (turn, (&interface, network)) in (0..).zip(&mut self.networks) {
-            network.tick(interface, seen, timeout);
+            network.tick(interface, inputs, timeout);
             let receives_peer = network.receives_peer();
             let dst = self.peer.map_or(MacAddr::BROADCAST, |(mac, _)| mac);
             let period = period.max(network.hello_period());
-            if seen.has_carrier && self.ticks.wrapping_add(turn).is_multiple_of(period) {
+            if inputs.has_carrier && self.ticks.wrapping_add(turn).is_multiple_of(period) {
                 frames.push(LinkCheckFrame::Hello {
                     interface,
                     dst,
@@ -161,20 +161,20 @@ impl DeviceCheck {
             let hosts = network.next_probe_targets().into_iter();
             frames.extend(hosts.map(|host| LinkCheckFrame::Probe(interface, host)));
         }
-        self.advance_trial(seen);
+        self.advance_trial(inputs);
         frames
     }
 
-    fn advance_trial(&mut self, seen: TickInputs<'_>) {
+    fn advance_trial(&mut self, inputs: TickInputs<'_>) {
         let is_untestable = self.states().all(|(_, it)| it == Connectivity::Untested);
         self.trial = match self.trial {
-            _ if !is_untestable || seen.peer_reachable_hosts.is_none() => RoleTrial::Idle,
+            _ if !is_untestable || inputs.peer_reachable_hosts.is_none() => RoleTrial::Idle,
             RoleTrial::Idle => {
                 self.trial_repeats = 0;
                 RoleTrial::DueIn(TRIAL_DELAY_TICKS)
             }
-            RoleTrial::DueIn(left) if seen.is_active => RoleTrial::DueIn(left.saturating_sub(1)),
-            RoleTrial::Done if seen.is_active && !seen.has_address => {
+            RoleTrial::DueIn(left) if inputs.is_active => RoleTrial::DueIn(left.saturating_sub(1)),
+            RoleTrial::Done if inputs.is_active && !inputs.has_address => {
                 self.trial_repeats = self.trial_repeats.saturating_add(1);
                 RoleTrial::DueIn(
                     TRIAL_LENGTH_TICKS << (self.trial_repeats / 2).min(MAX_TRIAL_DOUBLINGS),

@@ -91,7 +91,7 @@ pub enum RouterAction {
 #[derive(Clone, Debug)]
 pub struct VirtualRouter {
     plan: RouterPlan,
-    /// `Active_Adver_Interval`: the advertisement interval of the Active router, which may differ from the local one.
+    /// `Active_Adver_Interval`: the Active router's advertisement interval, which may differ from the local one.
     active_adver_interval: AdvertInterval,
     state: RouterState,
 }
@@ -179,18 +179,12 @@ impl VirtualRouter {
                 vec![RouterAction::Advertise(Priority::RELEASE)]
             }
             (S::Active { adver_at }, E::Tick) if now >= adver_at => {
-                self.state = S::Active {
-                    adver_at: next_advert_at(adver_at, self.plan.interval, now),
-                };
-                vec![RouterAction::Advertise(self.plan.priority)]
+                self.advertise(next_advert_at(adver_at, self.plan.interval, now))
             }
             (S::Active { .. }, E::AdvertReceived(advert)) => self.on_advert_as_active(advert, now),
             // Extensions for the redundancy group.
             (S::Initialize, E::Listen) if self.plan.priority == Priority::OWNER => {
-                self.state = S::Backup {
-                    active_down_at: now,
-                };
-                Vec::new()
+                self.wait_until(now)
             }
             (S::Initialize, E::Listen) => self.become_backup(self.plan.interval, now),
             (S::Initialize | S::Backup { .. }, E::Promote) => self.become_active(now),
@@ -199,11 +193,7 @@ impl VirtualRouter {
                 vec![RouterAction::Advertise(Priority::RELEASE)]
             }
             (S::Active { .. }, E::Yield) => self.become_backup(self.plan.interval, now),
-            (S::Backup { active_down_at }, E::Expire) => {
-                let active_down_at = active_down_at.min(now);
-                self.state = S::Backup { active_down_at };
-                Vec::new()
-            }
+            (S::Backup { active_down_at }, E::Expire) => self.wait_until(active_down_at.min(now)),
             // Nothing to do.
             (
                 S::Initialize,
@@ -220,10 +210,7 @@ impl VirtualRouter {
         if advert.priority == Priority::RELEASE {
             // Wait only the skew time, so that the Backup with the highest priority takes over first.
             let skew = self.active_adver_interval.skew_time(self.plan.priority);
-            self.state = RouterState::Backup {
-                active_down_at: now + skew,
-            };
-            Vec::new()
+            self.wait_until(now + skew)
         } else if !self.plan.preempt_mode || advert.priority >= self.plan.priority {
             self.become_backup(advert.interval, now)
         } else {
@@ -239,33 +226,34 @@ impl VirtualRouter {
         if advert.priority == Priority::RELEASE
             || election::elect_by_vrrp(ours, theirs) == ElectionResult::Stay
         {
-            // Advertise at once, so that the resigning or losing router and all switches learn which router stays
-            // Active.
-            self.state = RouterState::Active {
-                adver_at: now + self.plan.interval.duration(),
-            };
-            vec![RouterAction::Advertise(self.plan.priority)]
+            // Advertise at once, so that the other router and all switches learn which router stays Active.
+            self.advertise(now + self.plan.interval.duration())
         } else {
             self.become_backup(advert.interval, now)
         }
     }
 
     fn become_active(&mut self, now: Instant) -> Vec<RouterAction> {
-        self.state = RouterState::Active {
-            adver_at: now + self.plan.interval.duration(),
-        };
-        vec![
-            RouterAction::Advertise(self.plan.priority),
-            RouterAction::Announce,
-        ]
+        let mut actions = self.advertise(now + self.plan.interval.duration());
+        actions.push(RouterAction::Announce);
+        actions
     }
 
     fn become_backup(&mut self, interval: AdvertInterval, now: Instant) -> Vec<RouterAction> {
         self.active_adver_interval = interval;
-        self.state = RouterState::Backup {
-            active_down_at: now + interval.active_down_interval(self.plan.priority),
-        };
+        self.wait_until(now + interval.active_down_interval(self.plan.priority))
+    }
+
+    /// Enters Backup, with an `Active_Down_Timer` that fires at `active_down_at`.
+    fn wait_until(&mut self, active_down_at: Instant) -> Vec<RouterAction> {
+        self.state = RouterState::Backup { active_down_at };
         Vec::new()
+    }
+
+    /// Enters Active and advertises, with an `Adver_Timer` that fires at `adver_at`.
+    fn advertise(&mut self, adver_at: Instant) -> Vec<RouterAction> {
+        self.state = RouterState::Active { adver_at };
+        vec![RouterAction::Advertise(self.plan.priority)]
     }
 
     fn stop(&mut self) -> Vec<RouterAction> {

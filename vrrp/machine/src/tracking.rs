@@ -75,15 +75,12 @@ pub struct NeighborTracker {
     next_probe_at: Instant,
     reachability: NeighborReachability,
     awaiting_reply: bool,
-    /// The number of consecutive unanswered probes.
     consecutive_misses: u32,
-    /// The number of consecutive probes that the neighbour has answered.
     consecutive_replies: u32,
     /// The consecutive replies that a lost neighbour needs to count as reached again.
     required_replies: u32,
     /// How much later one node may detect the neighbour's recovery than the other.
     detection_skew: Duration,
-    /// The number of probes since the neighbour last recovered.
     probes_since_recovery: u32,
 }
 
@@ -213,7 +210,7 @@ impl NeighborTracker {
 pub struct NeighborPenaltyInput {
     /// The neighbour's current reachability.
     pub reachability: NeighborReachability,
-    /// Whether the neighbour has recently missed a probe.
+    /// Whether the neighbour has recently missed a probe, and so may be about to be lost.
     pub is_doubtful: bool,
     /// The amount that the neighbour's loss subtracts from the priority.
     pub weight: u8,

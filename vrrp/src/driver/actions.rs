@@ -18,7 +18,7 @@ use crate::status::Handover;
 /// The time between the three copies of a priority 0 advertisement. They are repeated so that one lost frame does not
 /// cost a down interval.
 const RESIGN_REPEAT_INTERVAL: Duration = Duration::from_millis(1);
-const PRIORITY_ZERO_REPEATS: u32 = 2;
+const RESIGN_REPEATS: u32 = 2;
 
 /// The cause and timestamps of one step's actions, for the failover timeline.
 #[derive(Debug, Default)]
@@ -57,7 +57,7 @@ impl Driver {
             Action::OpenGate(epoch) => {
                 self.outputs.gate.open(epoch);
                 done.fence_changed_at = Some(self.outputs.clock.now());
-                self.priority_zero_repeats.clear();
+                self.resign_repeats.clear();
             }
             Action::Drain => {
                 self.outputs.gate.start_drain();
@@ -70,9 +70,9 @@ impl Driver {
             Action::Advertise { member, priority } => {
                 self.advertise(member, priority);
                 if priority == Priority::RELEASE {
-                    let again = (1..=PRIORITY_ZERO_REPEATS)
-                        .map(|n| (now + RESIGN_REPEAT_INTERVAL * n, member));
-                    self.priority_zero_repeats.extend(again);
+                    let again =
+                        (1..=RESIGN_REPEATS).map(|n| (now + RESIGN_REPEAT_INTERVAL * n, member));
+                    self.resign_repeats.extend(again);
                 }
             }
             Action::Announce { member } => {
@@ -108,11 +108,10 @@ impl Driver {
 
     fn advertise(&mut self, member: MemberId, priority: Priority) {
         let router = self.group.routers().find(|(id, _)| *id == member);
-        let interval = router.map(|(_, router)| router.plan().interval);
-        if let Some(interval) = interval
+        if let Some((_, router)) = router
             && let Some(member) = self.members.get_mut(usize::from(member.0))
         {
-            member.advertise(priority, interval);
+            member.advertise(priority, router.plan().interval);
         }
     }
 
@@ -139,17 +138,14 @@ impl Driver {
                 };
                 self.last_transition = Some(transition);
                 if change.from == StateName::Active {
-                    self.last_departure = Some(change.cause);
+                    self.last_step_down_cause = Some(change.cause);
                 }
                 self.transition_count += 1;
                 Event::Transition(transition)
             }
-            GroupReport::Conflict {
-                ours: local_epoch,
-                theirs: peer_epoch,
-            } => Event::Conflict {
-                local_epoch,
-                peer_epoch,
+            GroupReport::Conflict { ours, theirs } => Event::Conflict {
+                local_epoch: ours,
+                peer_epoch: theirs,
             },
             GroupReport::DualActive(report) => {
                 self.last_dual_active = Some(report);
@@ -162,7 +158,7 @@ impl Driver {
             GroupReport::HandedOver { after: duration } => {
                 // A repeated priority 0 advertisement would make the switches relearn the virtual MAC address on this
                 // node's port.
-                self.priority_zero_repeats.clear();
+                self.resign_repeats.clear();
                 self.last_handover = Some(Handover {
                     completed_at: now,
                     duration,
@@ -194,17 +190,14 @@ impl Driver {
     }
 
     pub(super) fn repeat_priority_zero(&mut self, now: Instant) {
-        while let Some((_, member)) = self
-            .priority_zero_repeats
-            .pop_front_if(|(at, _)| *at <= now)
-        {
+        while let Some((_, member)) = self.resign_repeats.pop_front_if(|(at, _)| *at <= now) {
             self.advertise(member, Priority::RELEASE);
         }
     }
 
     /// Sends the remaining priority 0 repeats at shutdown, each with heartbeats.
     pub(super) fn finish_resigning(&mut self) {
-        while let Some((at, _)) = self.priority_zero_repeats.front() {
+        while let Some((at, _)) = self.resign_repeats.front() {
             let timeout = TimeSpec::from(self.outputs.clock.time_until(*at));
             let _elapsed = ppoll(&mut [], Some(timeout), None);
             let now = self.outputs.clock.now();

@@ -38,12 +38,11 @@ impl Driver {
             member.has_carrier = member.port().is_some_and(FramePort::has_device)
                 && !without_carrier.load().contains(&member.plan.device)
                 && self.monitor.is_up(member.device());
+            let fault = self.injected_fault;
             let up = member.has_carrier
                 && !self.link_checks.is_dead(member.device())
-                && self
-                    .injected_fault
-                    .is_none_or(|fault| !member.plan.interfaces.contains(&fault.interface));
-            if member.set_link_up(up) {
+                && fault.is_none_or(|it| !member.plan.interfaces.contains(&it.interface));
+            if std::mem::replace(&mut member.link_up, up) != up {
                 changed.push((member.id, member.device().to_owned(), member.link_up));
             }
         }

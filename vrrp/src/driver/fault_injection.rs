@@ -5,7 +5,6 @@ use vrrp_machine::{Event as MachineEvent, SIMULATED_FAILURE_INTERVALS};
 
 use super::Driver;
 
-/// A simulated link failure and its deadline.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct InjectedFault {
     pub(super) interface: Giid,

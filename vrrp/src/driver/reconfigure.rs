@@ -26,20 +26,15 @@ impl Driver {
     fn reconfigure(&mut self, wanted: &BoundSettings, now: Instant) -> Result<(), StartError> {
         let boot = self.group.heartbeat_claim(false, now).boot;
         let plan = self.plan.to_machine_plan(&wanted.settings, boot)?;
-        let origins: Vec<_> = wanted
-            .members
-            .iter()
-            .map(|it| self.member_origin(it))
-            .collect();
+        let origins = wanted.members.iter().map(|it| self.member_origin(it));
+        let origins: Vec<_> = origins.collect();
         let actions = self.group.reconfigure(plan, &origins, now);
         let actions = actions.map_err(StartError::Group)?;
 
         let mut before = std::mem::take(&mut self.members);
         for ((id, bound), origin) in (0..u8::MAX).map(MemberId).zip(&wanted.members).zip(origins) {
-            let kept = before
-                .iter()
-                .position(|it| origin == MemberOrigin::Kept(it.id));
-            let mut member = kept.map_or_else(
+            let is_kept = |it: &Member| origin == MemberOrigin::Kept(it.id);
+            let mut member = before.iter().position(is_kept).map_or_else(
                 || Member::new(id, bound.clone(), self.plan.checksum),
                 |index| before.swap_remove(index),
             );
@@ -52,7 +47,7 @@ impl Driver {
             self.members.push(member);
         }
         // Pending priority 0 repeats refer to the old member IDs.
-        self.priority_zero_repeats.clear();
+        self.resign_repeats.clear();
         self.plan.settings.clone_from(&wanted.settings);
         self.links.set_timers(&self.plan);
         self.neighbors.set_interval(self.group.tracking_interval());

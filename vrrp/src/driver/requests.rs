@@ -1,5 +1,6 @@
 //! Handles requests from other threads.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use types::{Epoch, Instant};
@@ -13,6 +14,7 @@ const STALE_EPOCH_HOLD_TIME: Duration = Duration::from_secs(30);
 
 impl Driver {
     pub(super) fn handle_requests(&mut self, now: Instant) {
+        let take = |flag: &AtomicBool| flag.swap(false, Ordering::AcqRel);
         let seen = self.requests.seen_epoch();
         if seen > self.seen_epoch {
             self.seen_epoch = seen;
@@ -30,7 +32,7 @@ impl Driver {
         if let Some(reason) = self.requests.take_release() {
             self.dispatch(MachineEvent::Release(reason), now);
         }
-        if self.requests.take_simulate_node_failure() {
+        if take(&self.requests.simulate_node_failure) {
             self.dispatch(MachineEvent::PlayDead, now);
             self.next_status_at = now;
             if self.group.is_simulating_failure() {
@@ -42,10 +44,10 @@ impl Driver {
         if let Some(interface) = self.requests.take_injected_fault() {
             self.inject_fault(interface, now);
         }
-        if self.requests.take_recall() {
+        if take(&self.requests.recall) {
             self.dispatch(MachineEvent::Recall, now);
         }
-        if self.requests.take_announce() && self.is_advertising() {
+        if take(&self.requests.announce) && self.is_advertising() {
             for member in self.members.iter_mut().filter(|member| member.link_up) {
                 member.announcer.start(now);
             }

@@ -11,12 +11,11 @@ use crate::event::Event;
 use crate::plan::GroupPlan;
 use crate::status::{GroupStatus, PeerStatus, Scheduling};
 
-/// The maximum time between two status snapshots.
 const STATUS_INTERVAL: Duration = Duration::from_millis(100);
 /// How much later than its peer a node may evaluate the same tracked condition, or apply the commit that configures it.
 const CONDITION_DETECTION_SKEW: Duration = Duration::from_millis(1_500);
 
-/// Builds the status snapshot that is visible before the heartbeat thread runs.
+/// Builds the status snapshot that is visible before the heartbeat thread runs, and on which later ones are based.
 pub(super) fn initial_status(
     plan: &GroupPlan,
     group: &Group,
@@ -76,27 +75,18 @@ impl Driver {
         let members = members.map(|(member, (_, router))| member.status(router));
         let neighbor_skew = self.neighbors.detection_skew();
         GroupStatus {
-            group: self.plan.group.clone(),
-            node: self.plan.node,
-            state: self.group.state(),
             is_simulating_failure: self.group.is_simulating_failure(),
             is_settling: self.group.is_settling(),
             ready_at: self.group.start_hold_ends()
                 + self.plan.heartbeat_interval()
                 + STATUS_INTERVAL,
-            epoch: self.group.highest_epoch(),
-            priority: self.plan.settings.priority,
-            effective_priority: self.group.effective_priority().get(),
             penalty: self.group.total_penalty(),
             detection_skew: match self.requests.penalty().lost {
                 0 => neighbor_skew,
                 _ => neighbor_skew.max(CONDITION_DETECTION_SKEW),
             },
-            preempt: self.plan.settings.preempt,
-            interval: self.plan.settings.interval,
-            heartbeat_interval: self.plan.heartbeat_interval(),
             last_transition: self.last_transition,
-            last_step_down_cause: self.last_departure,
+            last_step_down_cause: self.last_step_down_cause,
             last_handover: self.last_handover,
             last_dual_active: self.last_dual_active,
             is_held_by_probes: self.group.is_held_by_probes(now),
@@ -115,10 +105,9 @@ impl Driver {
             neighbors: self.neighbors.status(),
             links: self.links.status(),
             link_checks: Arc::clone(&self.link_checks.status),
-            scheduling: self.scheduling.clone(),
             late_wakeups: self.lateness.count,
             worst_lateness: self.lateness.worst,
-            at: now,
+            ..initial_status(&self.plan, &self.group, self.scheduling.clone(), now)
         }
     }
 }

@@ -7,7 +7,6 @@ use super::Driver;
 use crate::event::Event;
 
 impl Driver {
-    /// Applies any change to the configured list of tracked neighbours.
     pub(super) fn apply_neighbor_config(&mut self, now: Instant) {
         let wanted = self.requests.neighbors();
         if !std::sync::Arc::ptr_eq(&wanted, &self.neighbor_plans) {

@@ -20,7 +20,6 @@ const STALL_TIMEOUT: Duration = Duration::from_millis(25);
 /// An HA link that recovers within this time counts as congested, not failed. Its stall timeout is doubled, so that the
 /// traffic that congests it can get through.
 const MAX_CONGESTION_STALL: Duration = Duration::from_millis(300);
-/// How often a link's stall timeout may be doubled.
 const MAX_TIMEOUT_DOUBLINGS: u8 = 4;
 /// A link's stall timeout returns to its initial value after this long without a stall.
 const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(10);

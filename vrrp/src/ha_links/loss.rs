@@ -4,14 +4,7 @@ use std::time::Duration;
 
 use types::Instant;
 
-/// Cumulative counts of the peer's heartbeats on one link.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(super) struct HeartbeatCounts {
-    pub(super) received: u64,
-    pub(super) lost: u64,
-    /// Heartbeats lost in short gaps, as opposed to outages.
-    pub(super) scattered: u64,
-}
+use crate::link::HeartbeatCounts;
 
 /// Heartbeat loss is computed over the last one to two periods of this length.
 const LOSS_PERIOD: Duration = Duration::from_secs(10);
@@ -22,9 +15,7 @@ const MIN_SCATTERED_LOSSES: u64 = 5;
 /// Earlier heartbeat counters of an HA link, from which its recent loss is computed.
 #[derive(Debug, Default)]
 pub(super) struct RecentLoss {
-    /// The heartbeat counters at the start of the previous measurement period.
     previous_period: HeartbeatCounts,
-    /// The heartbeat counters at the start of the current measurement period.
     current_period: HeartbeatCounts,
     period_started_at: Instant,
 }

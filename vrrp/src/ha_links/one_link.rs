@@ -7,14 +7,13 @@ use types::Instant;
 use wire::icmp::EchoCodec;
 
 use super::failure_detection::LinkSample;
-use super::loss::{HeartbeatCounts, RecentLoss};
+use super::loss::RecentLoss;
 use crate::event::Event;
 use crate::link::LinkTracker;
 use crate::peer_socket::PeerSocket;
 use crate::plan::{LinkPlan, StartError};
 use crate::status::LinkStatus;
 
-/// The maximum number of ICMP packets read at a time.
 const MAX_ICMP_READS: usize = 16;
 
 #[derive(Debug)]
@@ -130,7 +129,7 @@ impl HaLink {
     /// report.
     pub(super) fn check_timeout(&mut self, now: Instant) -> (bool, Option<Event>) {
         self.ping_if_due(now);
-        self.recent_loss.update(self.heartbeat_counts(), now);
+        self.recent_loss.update(self.tracker.counts, now);
         let up = self.tracker.check_timeout(now);
         let has_changed = up != self.reported_up;
         self.reported_up = up;
@@ -148,14 +147,6 @@ impl HaLink {
         LinkSample {
             peer_address: self.plan.remote.ip(),
             progress: self.tracker.progress(boot),
-        }
-    }
-
-    const fn heartbeat_counts(&self) -> HeartbeatCounts {
-        HeartbeatCounts {
-            received: self.tracker.received(),
-            lost: self.tracker.lost(),
-            scattered: self.tracker.scattered(),
         }
     }
 
@@ -200,8 +191,7 @@ impl HaLink {
     }
 
     pub(super) fn status(&self) -> LinkStatus {
-        let arrivals = self.heartbeat_counts();
-        let HeartbeatCounts { received, lost, .. } = arrivals;
+        let arrivals = self.tracker.counts;
         LinkStatus {
             name: self.plan.name.clone(),
             local: self.plan.local,
@@ -214,8 +204,8 @@ impl HaLink {
             clock_ahead_us: self.tracker.clock_ahead_us(),
             sent: self.sent,
             send_errors: self.send_errors,
-            received,
-            lost,
+            received: arrivals.received,
+            lost: arrivals.lost,
             // While the link is down, the gap's size is unknown until the next heartbeat arrives.
             loss_ratio: if self.tracker.is_up() {
                 self.recent_loss.loss_ratio(arrivals)

@@ -41,7 +41,7 @@ fn link_times_out_after_exactly_three_missed_heartbeats() {
     link.accept(&peer_heartbeat(9, 9, None), at_ms(140))
         .unwrap();
     assert!(link.is_up());
-    assert_eq!(link.lost(), 7);
+    assert_eq!(link.counts.lost, 7);
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn replayed_heartbeat_does_not_keep_the_link_up() {
     // A new incarnation restarts the sequence numbers.
     link.accept(&peer_heartbeat(10, 1, None), at_ms(120))
         .unwrap();
-    assert_eq!(link.lost(), 0);
+    assert_eq!(link.counts.lost, 0);
 }
 
 #[test]

@@ -101,8 +101,7 @@ impl ProbeSockets {
         received
     }
 
-    /// Sends an ARP request or neighbour solicitation to the on-link neighbour, by unicast if its MAC address is
-    /// `known`.
+    /// Sends an ARP request or neighbour solicitation to the on-link neighbour; by unicast if its MAC is `known`.
     pub(super) fn probe_link_layer(
         &self,
         plan: &NeighborPlan,

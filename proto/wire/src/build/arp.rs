@@ -17,13 +17,8 @@ pub fn arp_request(out: &mut Vec<u8>, sender: HostAddresses, target: Ipv4Addr) {
 /// Builds a unicast ARP request that checks whether a known neighbour is still reachable (RFC 1122 §2.3.2.1).
 pub fn unicast_arp_request(out: &mut Vec<u8>, sender: HostAddresses, neighbor: HostAddresses) {
     let (mac, ip) = (MacAddr::ZERO, neighbor.ip);
-    write_frame(
-        out,
-        neighbor.mac,
-        Request,
-        sender,
-        HostAddresses { mac, ip },
-    );
+    let target = HostAddresses { mac, ip };
+    write_frame(out, neighbor.mac, Request, sender, target);
 }
 
 /// Builds an ARP probe, with an unspecified sender address, for the address of `target` (RFC 5227 §2.1.1).

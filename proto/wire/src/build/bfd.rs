@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use types::bfd::ControlPacket;
 use types::{MacAddr, Protocol};
 
-use super::{ChecksumScope, OuterHeaders};
+use super::OuterHeaders;
 use crate::bfd::{self, HopMode, TTL};
 use crate::bytes::{be16, put16};
 use crate::udp;
@@ -35,16 +35,16 @@ pub fn bfd_control(out: &mut Vec<u8>, ends: &BfdEndpoints, control: &ControlPack
 }
 
 fn write_frame(out: &mut Vec<u8>, ends: &BfdEndpoints, control: &ControlPacket) -> Option<()> {
-    let envelope = OuterHeaders::control(ends.src, ends.dst, Protocol::UDP, TTL);
+    let headers = OuterHeaders::control(ends.src, ends.dst, Protocol::UDP, TTL);
     let length = u16::try_from(udp::HEADER_LEN + bfd::PACKET_LEN).ok()?;
-    envelope.write(length, out)?;
+    headers.write(length, out)?;
     for word in [ends.src_port, ends.hops.port(), length, 0] {
         out.extend(word.to_be_bytes());
     }
     out.extend(bfd::encode(control));
-    envelope.write_checksum(udp::CHECKSUM_OFFSET, ChecksumScope::PseudoHeader, out)?;
+    headers.write_checksum(udp::CHECKSUM_OFFSET, out)?;
     // A UDP checksum of 0 would mean that there is none (RFC 768).
-    let at = envelope.message_offset() + udp::CHECKSUM_OFFSET;
+    let at = headers.message_offset() + udp::CHECKSUM_OFFSET;
     if be16(out, at)? == 0 {
         put16(out, at, 0xffff)?;
     }

@@ -31,20 +31,12 @@ fn rewrite_to_reply(frame: &mut [u8], packet: &IpPacket) -> Option<()> {
     let l3 = packet.layout.l3;
     let (kind, old_kind) = match packet.src {
         IpAddr::V4(_) => {
-            swap_fields::<4>(
-                frame,
-                l3 + ipv4::offset::SOURCE,
-                l3 + ipv4::offset::DESTINATION,
-            )?;
+            swap_addresses::<4>(frame, l3 + ipv4::offset::SOURCE)?;
             rewrite::set_ttl_v4(frame, l3, DEFAULT_TTL)?;
             (icmp::v4::ECHO_REPLY, icmp::v4::ECHO_REQUEST)
         }
         IpAddr::V6(_) => {
-            swap_fields::<16>(
-                frame,
-                l3 + ipv6::offset::SOURCE,
-                l3 + ipv6::offset::DESTINATION,
-            )?;
+            swap_addresses::<16>(frame, l3 + ipv6::offset::SOURCE)?;
             put(frame, l3 + ipv6::offset::HOP_LIMIT, [DEFAULT_TTL])?;
             (icmp::v6::ECHO_REPLY, icmp::v6::ECHO_REQUEST)
         }
@@ -61,8 +53,9 @@ fn rewrite_to_reply(frame: &mut [u8], packet: &IpPacket) -> Option<()> {
     icmp::update_checksum(message, change)
 }
 
-fn swap_fields<const N: usize>(frame: &mut [u8], a: usize, b: usize) -> Option<()> {
-    let (first, second) = (array_at::<N>(frame, a)?, array_at::<N>(frame, b)?);
-    put(frame, a, second)?;
-    put(frame, b, first)
+/// Swaps the `N`-byte source address at offset `at` with the destination address that follows it.
+fn swap_addresses<const N: usize>(frame: &mut [u8], at: usize) -> Option<()> {
+    let (src, dst) = (array_at::<N>(frame, at)?, array_at::<N>(frame, at + N)?);
+    put(frame, at, dst)?;
+    put(frame, at + N, src)
 }

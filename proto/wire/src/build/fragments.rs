@@ -10,8 +10,7 @@ use crate::packet::IpPacket;
 /// The minimum MTU of an IPv4 link (RFC 791 §3.2).
 const MIN_MTU: u16 = 68;
 const MORE_FRAGMENTS: u16 = 0x2000;
-/// The copied flag of an IPv4 option type: such options appear in every fragment, others only in the first (RFC 791
-/// §3.1).
+/// The flag of IPv4 options that appear in every fragment, not only in the first (RFC 791 §3.1).
 const OPTION_COPIED: u8 = 0x80;
 
 /// Why a packet was not fragmented.
@@ -41,9 +40,8 @@ pub fn fragment_ipv4(
     mut each: impl FnMut(&[u8]),
 ) -> Result<usize, FragmentError> {
     scratch.clear();
-    let whole = frame
-        .get(..packet.layout.end)
-        .ok_or(FragmentError::FrameTooShort)?;
+    let too_short = FragmentError::FrameTooShort;
+    let whole = frame.get(..packet.layout.end).ok_or(too_short)?;
     if packet.ip_len() <= usize::from(mtu) {
         each(whole);
         return Ok(1);
@@ -55,21 +53,15 @@ pub fn fragment_ipv4(
         return Err(FragmentError::MtuTooSmall(mtu));
     }
     let mut rest = packet.l4(frame);
-    let header = whole
-        .get(..packet.layout.l4)
-        .ok_or(FragmentError::FrameTooShort)?;
-    let mut header = HeaderTemplate::for_first_fragment(header, packet.layout.l3)
-        .ok_or(FragmentError::FrameTooShort)?;
+    let header = whole.get(..packet.layout.l4).ok_or(too_short)?;
+    let mut header = HeaderTemplate::new(header, packet.layout.l3).ok_or(too_short)?;
     let mut count = 0;
     while !rest.is_empty() {
         let (data, following) = rest.split_at(rest.len().min(header.max_data_len(mtu)));
-        header
-            .write(scratch, data, !following.is_empty())
-            .ok_or(FragmentError::FrameTooShort)?;
+        let more = !following.is_empty();
+        header.write(scratch, data, more).ok_or(too_short)?;
         each(scratch);
-        header
-            .advance(data.len())
-            .ok_or(FragmentError::FrameTooShort)?;
+        header.advance(data.len()).ok_or(too_short)?;
         rest = following;
         count += 1;
     }
@@ -84,12 +76,11 @@ struct HeaderTemplate {
     ip_offset: usize,
     /// The fragment offset of the next fragment, in bytes.
     offset: usize,
-    /// Whether the original packet had the More Fragments flag set.
     has_more_fragments: bool,
 }
 
 impl HeaderTemplate {
-    fn for_first_fragment(header: &[u8], ip_offset: usize) -> Option<Self> {
+    fn new(header: &[u8], ip_offset: usize) -> Option<Self> {
         let mut bytes = [0; 74];
         bytes.get_mut(..header.len())?.copy_from_slice(header);
         let flags = be16(header, ip_offset + 6)?;
@@ -112,11 +103,7 @@ impl HeaderTemplate {
         out.extend_from_slice(self.bytes.get(..self.len)?);
         let header = out.get_mut(self.ip_offset..)?;
         put16(header, 2, u16::try_from(header.len() + data.len()).ok()?)?;
-        let more = if more || self.has_more_fragments {
-            MORE_FRAGMENTS
-        } else {
-            0
-        };
+        let more = u16::from(more || self.has_more_fragments) * MORE_FRAGMENTS;
         put16(header, 6, u16::try_from(self.offset / 8).ok()? | more)?;
         put16(header, ipv4::offset::CHECKSUM, 0)?;
         let checksum = Sum::new().add_bytes(header).checksum();
@@ -131,13 +118,12 @@ impl HeaderTemplate {
         let before = self.bytes;
         let options_at = self.ip_offset + ipv4::HEADER_LEN;
         let mut len = options_at;
-        for (kind, option) in ipv4::options(before.get(options_at..self.len)?).map_while(Result::ok)
-        {
+        let options = ipv4::options(before.get(options_at..self.len)?);
+        for (kind, option) in options.map_while(Result::ok) {
             if kind & OPTION_COPIED != 0 {
-                self.bytes
-                    .get_mut(len..len + option.len())?
-                    .copy_from_slice(option);
-                len += option.len();
+                let end = len + option.len();
+                self.bytes.get_mut(len..end)?.copy_from_slice(option);
+                len = end;
             }
         }
         // Pad the last word with End of Option List bytes.

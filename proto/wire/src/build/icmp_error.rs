@@ -4,16 +4,16 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use types::Protocol;
 
-use super::{ChecksumScope, DEFAULT_TTL, OuterHeaders};
+use super::{DEFAULT_TTL, OuterHeaders};
 use crate::bytes::byte_at;
 use crate::icmp::{self, ErrorCause};
 use crate::packet::IpPacket;
 use crate::{ipv4, ipv6};
 
-/// The maximum length of an IPv4 ICMP error packet (RFC 1812 §4.3.2.3).
-const MAX_ERROR_LEN_V4: usize = 576;
-/// The maximum length of an ICMPv6 error packet: the minimum MTU (RFC 4443 §2.4 c).
-const MAX_ERROR_LEN_V6: usize = 1280;
+/// The maximum length of an IPv4 ICMP error message, whose packet may have 576 bytes (RFC 1812 §4.3.2.3).
+const MAX_MESSAGE_LEN_V4: usize = 576 - ipv4::HEADER_LEN;
+/// The maximum length of an ICMPv6 error message, whose packet must fit the minimum MTU (RFC 4443 §2.4 c).
+const MAX_MESSAGE_LEN_V6: usize = 1280 - ipv6::HEADER_LEN;
 
 /// Why a packet is never answered with an ICMP error (RFC 1812 §4.3.2.7, RFC 4443 §2.4 e).
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
@@ -89,32 +89,22 @@ pub fn icmp_error(
 ) -> Result<(), NoErrorReason> {
     out.clear();
     icmp_error_allowed(frame, packet)?;
-    let (protocol, limit, covers, (kind, code, rest)) = match packet.src {
-        IpAddr::V4(_) => {
-            let limit = MAX_ERROR_LEN_V4 - ipv4::HEADER_LEN;
-            (Protocol::ICMP, limit, ChecksumScope::Message, cause.to_v4())
-        }
-        IpAddr::V6(_) => {
-            let limit = MAX_ERROR_LEN_V6 - ipv6::HEADER_LEN;
-            let covers = ChecksumScope::PseudoHeader;
-            (Protocol::ICMPV6, limit, covers, cause.to_v6())
-        }
+    let (protocol, limit, (kind, code, rest)) = match packet.src {
+        IpAddr::V4(_) => (Protocol::ICMP, MAX_MESSAGE_LEN_V4, cause.to_v4()),
+        IpAddr::V6(_) => (Protocol::ICMPV6, MAX_MESSAGE_LEN_V6, cause.to_v6()),
     };
     let (from, to) = ((packet.dst_mac, source), (packet.src_mac, packet.src));
-    let envelope = OuterHeaders::control(from, to, protocol, DEFAULT_TTL);
+    let headers = OuterHeaders::control(from, to, protocol, DEFAULT_TTL);
     let whole = frame
         .get(packet.layout.l3..packet.layout.end)
         .unwrap_or(&[]);
     let quoted = whole.get(..limit - icmp::HEADER_LEN).unwrap_or(whole);
-    let length = u16::try_from(icmp::HEADER_LEN + quoted.len())
-        .map_err(|_| NoErrorReason::FamilyMismatch)?;
-    envelope
-        .write(length, out)
-        .ok_or(NoErrorReason::FamilyMismatch)?;
-    out.extend_from_slice(&[kind, code, 0, 0]);
-    out.extend_from_slice(&rest);
-    out.extend_from_slice(quoted);
-    envelope
-        .write_checksum(icmp::CHECKSUM_OFFSET, covers, out)
-        .ok_or(NoErrorReason::FamilyMismatch)
+    let mut write = || {
+        headers.write(u16::try_from(icmp::HEADER_LEN + quoted.len()).ok()?, out)?;
+        out.extend_from_slice(&[kind, code, 0, 0]);
+        out.extend_from_slice(&rest);
+        out.extend_from_slice(quoted);
+        headers.write_checksum(icmp::CHECKSUM_OFFSET, out)
+    };
+    write().ok_or(NoErrorReason::FamilyMismatch)
 }

@@ -17,7 +17,7 @@ use std::net::IpAddr;
 
 use types::{MacAddr, Protocol};
 
-use crate::checksum::pseudo_header_sum;
+use crate::checksum::initial_sum;
 use crate::ethernet::{self, EtherType};
 use crate::{ipv4, ipv6};
 
@@ -127,7 +127,6 @@ impl OuterHeaders {
         Some(())
     }
 
-    /// The offset of the transport message in the frame.
     const fn message_offset(&self) -> usize {
         ethernet::HEADER_LEN
             + match self.src {
@@ -136,25 +135,11 @@ impl OuterHeaders {
             }
     }
 
-    /// Computes the checksum and writes it at offset `at` of the message, where the field must be zero.
-    fn write_checksum(&self, at: usize, covers: ChecksumScope, out: &mut [u8]) -> Option<()> {
+    /// Computes the transport checksum and writes it at offset `at` of the message, where the field must be zero.
+    fn write_checksum(&self, at: usize, out: &mut [u8]) -> Option<()> {
         let message = out.get_mut(self.message_offset()..)?;
-        let start = match covers {
-            ChecksumScope::Message => crate::checksum::Sum::new(),
-            ChecksumScope::PseudoHeader => {
-                pseudo_header_sum(self.src, self.dst, self.protocol, message.len())?
-            }
-        };
+        let start = initial_sum(self.src, self.dst, self.protocol, message.len())?;
         let checksum = start.add_bytes(message).checksum();
         crate::bytes::put16(message, at, checksum)
     }
-}
-
-/// Whether a transport checksum includes the IP pseudo-header.
-#[derive(Clone, Copy)]
-enum ChecksumScope {
-    /// The checksum covers only the transport message.
-    Message,
-    /// The checksum covers the transport message and the IP pseudo-header.
-    PseudoHeader,
 }

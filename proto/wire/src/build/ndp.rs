@@ -5,7 +5,7 @@ use std::net::Ipv6Addr;
 use types::net::solicited_node;
 use types::{MacAddr, Protocol};
 
-use super::{ChecksumScope, OuterHeaders};
+use super::OuterHeaders;
 use crate::icmp;
 use crate::ndp::{
     ALL_NODES, FLAG_OVERRIDE, FLAG_ROUTER, FLAG_SOLICITED, HostAddresses, NEIGHBOR_ADVERTISEMENT,
@@ -85,8 +85,7 @@ fn write_advertisement(out: &mut Vec<u8>, owner: HostAddresses, to: HostAddresse
     write_message(out, owner, to, &advertisement);
 }
 
-/// The Ethernet and IPv6 headers of a Neighbor Discovery message. Hop limit 255 proves that it was not routed (RFC 4861
-/// §7.1).
+/// The headers of a Neighbor Discovery message. Hop limit 255 proves that it was not routed (RFC 4861 §7.1).
 pub(super) fn outer_headers(from: HostAddresses, to: HostAddresses) -> OuterHeaders {
     let (from, to) = ((from.mac, from.ip.into()), (to.mac, to.ip.into()));
     OuterHeaders::control(from, to, Protocol::ICMPV6, 255)
@@ -106,11 +105,11 @@ fn write_message(
     to: HostAddresses,
     message: &NeighborMessage<'_>,
 ) {
-    let envelope = outer_headers(from, to);
+    let headers = outer_headers(from, to);
     let units = message.option.map_or(0, |(_, it)| (2 + it.len()) / 8);
     let units = u8::try_from(units).unwrap_or_default();
     // This cannot fail: both addresses are IPv6, and the message includes the checksum field.
-    let written = envelope
+    let written = headers
         .write(24 + 8 * u16::from(units), out)
         .and_then(|()| {
             out.extend_from_slice(&[message.kind, 0, 0, 0, message.flags, 0, 0, 0]);
@@ -119,7 +118,7 @@ fn write_message(
                 out.extend_from_slice(&[kind, units]);
                 out.extend_from_slice(content);
             }
-            envelope.write_checksum(icmp::CHECKSUM_OFFSET, ChecksumScope::PseudoHeader, out)
+            headers.write_checksum(icmp::CHECKSUM_OFFSET, out)
         });
     debug_assert!(written.is_some());
 }

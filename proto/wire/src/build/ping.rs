@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use types::{MacAddr, Protocol};
 
-use super::{ChecksumScope, DEFAULT_TTL, OuterHeaders};
+use super::{DEFAULT_TTL, OuterHeaders};
 use crate::bytes::put16;
 use crate::checksum::Sum;
 use crate::{ethernet, icmp, ipv4};
@@ -49,23 +49,15 @@ pub fn echo_request_with(
     (id, sequence): (u16, u16),
     options: PingOptions,
 ) -> Option<()> {
-    let (protocol, kind, covers) = match to.1 {
-        IpAddr::V4(_) => (
-            Protocol::ICMP,
-            icmp::v4::ECHO_REQUEST,
-            ChecksumScope::Message,
-        ),
-        IpAddr::V6(_) => (
-            Protocol::ICMPV6,
-            icmp::v6::ECHO_REQUEST,
-            ChecksumScope::PseudoHeader,
-        ),
+    let (protocol, kind) = match to.1 {
+        IpAddr::V4(_) => (Protocol::ICMP, icmp::v4::ECHO_REQUEST),
+        IpAddr::V6(_) => (Protocol::ICMPV6, icmp::v6::ECHO_REQUEST),
     };
-    let envelope = OuterHeaders {
+    let headers = OuterHeaders {
         ttl: options.ttl,
         ..OuterHeaders::new(from, to, protocol)
     };
-    envelope.write(options.payload_len.checked_add(8)?, out)?;
+    headers.write(options.payload_len.checked_add(8)?, out)?;
     if to.1.is_ipv4() {
         let header = out.get_mut(ethernet::HEADER_LEN..)?;
         put16(header, IPV4_ID_OFFSET, sequence)?;
@@ -79,5 +71,5 @@ pub fn echo_request_with(
     out.extend(id.to_be_bytes());
     out.extend(sequence.to_be_bytes());
     out.extend((0..=u8::MAX).cycle().take(options.payload_len.into()));
-    envelope.write_checksum(icmp::CHECKSUM_OFFSET, covers, out)
+    headers.write_checksum(icmp::CHECKSUM_OFFSET, out)
 }

@@ -2,13 +2,13 @@
 
 use types::{FlowKey, MacAddr, Protocol};
 
-use super::{ChecksumScope, OuterHeaders};
+use super::OuterHeaders;
 use crate::bytes::{be16, be32, byte_at, put, put16};
 use crate::svr::TcpNumbers;
 use crate::tcp::{self, TcpFlags};
 use crate::{icmp, udp};
 
-/// The header fields and payload from which `remake` builds a frame.
+/// The header fields and payload from which [`rebuild_frame`] builds a frame.
 #[derive(Clone, Copy, Debug)]
 pub struct FrameParts<'a> {
     /// The destination MAC address.
@@ -46,7 +46,7 @@ pub enum TcpHeaderSource<'a> {
 /// Writes a frame with the given headers and payload into `out`; `None` if they are inconsistent.
 pub fn rebuild_frame(out: &mut Vec<u8>, parts: &FrameParts<'_>) -> Option<()> {
     let FrameParts { key, data, .. } = *parts;
-    let envelope = OuterHeaders {
+    let headers = OuterHeaders {
         dst_mac: parts.dst_mac,
         src_mac: parts.src_mac,
         src: key.src.ip,
@@ -62,7 +62,7 @@ pub fn rebuild_frame(out: &mut Vec<u8>, parts: &FrameParts<'_>) -> Option<()> {
         _ => 0,
     };
     let length = u16::try_from(header_len + data.len()).ok()?;
-    envelope.write(length.checked_add(20).map(|_| length)?, out)?;
+    headers.write(length.checked_add(20).map(|_| length)?, out)?;
     let at = out.len();
     let port_pair = [key.src.port, key.dst.port];
     let checksum = match key.protocol {
@@ -81,18 +81,11 @@ pub fn rebuild_frame(out: &mut Vec<u8>, parts: &FrameParts<'_>) -> Option<()> {
     };
     out.extend(data);
     if key.protocol.is_icmp() {
-        put16(
-            out,
-            at + icmp::IDENTIFIER_OFFSET,
-            key.src.port | key.dst.port,
-        )?;
+        let id = key.src.port | key.dst.port;
+        put16(out, at + icmp::IDENTIFIER_OFFSET, id)?;
     }
     put16(out, at + checksum, 0)?;
-    let covers = match key.protocol {
-        Protocol::ICMP => ChecksumScope::Message,
-        _ => ChecksumScope::PseudoHeader,
-    };
-    envelope.write_checksum(checksum, covers, out)?;
+    headers.write_checksum(checksum, out)?;
     // A UDP checksum of 0 would mean that there is none (RFC 768).
     if key.protocol == Protocol::UDP && be16(out, at + checksum)? == 0 {
         put16(out, at + checksum, 0xffff)?;

@@ -5,8 +5,8 @@ use std::net::Ipv6Addr;
 
 use types::MacAddr;
 
+use super::DEFAULT_TTL;
 use super::ndp::outer_headers;
-use super::{ChecksumScope, DEFAULT_TTL};
 use crate::icmp;
 use crate::ndp::{HostAddresses, OPTION_SOURCE_MAC};
 
@@ -62,16 +62,12 @@ pub fn router_advertisement(
     advertisement: &RouterAdvertisement,
     mut each: impl FnMut(&[u8]),
 ) {
-    let envelope = outer_headers(from, to);
+    let headers = outer_headers(from, to);
     let mut emit = |message: &[u8]| {
         let mut frame = Vec::new();
-        envelope.write(u16::try_from(message.len()).ok()?, &mut frame)?;
+        headers.write(u16::try_from(message.len()).ok()?, &mut frame)?;
         frame.extend_from_slice(message);
-        envelope.write_checksum(
-            icmp::CHECKSUM_OFFSET,
-            ChecksumScope::PseudoHeader,
-            &mut frame,
-        )?;
+        headers.write_checksum(icmp::CHECKSUM_OFFSET, &mut frame)?;
         each(&frame);
         Some(())
     };
@@ -101,20 +97,14 @@ impl RouterAdvertisement {
         // Reachable Time and Retrans Timer are unspecified.
         header.extend([0; 8]);
         header.extend(encode_option(OPTION_SOURCE_MAC, &[&mac.0]));
-        header.extend(encode_option(
-            OPTION_MTU,
-            &[&[0; 4], &self.mtu.to_be_bytes()],
-        ));
+        let mtu = self.mtu.to_be_bytes();
+        header.extend(encode_option(OPTION_MTU, &[&[0; 4], &mtu]));
         header
     }
 
     fn encode_options(&self) -> Vec<Vec<u8>> {
         let prefixes = self.prefixes.iter().map(|it| {
-            let flags = if it.length == 64 {
-                FLAG_ON_LINK | FLAG_AUTONOMOUS
-            } else {
-                FLAG_ON_LINK
-            };
+            let flags = FLAG_ON_LINK | if it.length == 64 { FLAG_AUTONOMOUS } else { 0 };
             let (valid, preferred) = (it.valid_s.to_be_bytes(), it.preferred_s.to_be_bytes());
             let (head, network) = ([it.length, flags], it.network.octets());
             let fields: [&[u8]; 5] = [&head, &valid, &preferred, &[0; 4], &network];

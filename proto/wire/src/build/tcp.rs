@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use types::{MacAddr, Protocol};
 
-use super::{ChecksumScope, OuterHeaders};
+use super::OuterHeaders;
 use crate::packet::{IpPacket, Payload};
 use crate::tcp::{self, TcpFlags};
 
@@ -44,8 +44,8 @@ fn write_reset(out: &mut Vec<u8>, packet: &IpPacket) -> Option<()> {
         let flags = TcpFlags::RST.with(TcpFlags::ACK);
         (0, seq.wrapping_add(length), flags)
     };
-    let envelope = reply_headers(packet);
-    write_segment(&envelope, (dst_port, src_port), (seq, ack, flags), &[], out)
+    let headers = reply_headers(packet);
+    write_segment(&headers, (dst_port, src_port), (seq, ack, flags), &[], out)
 }
 
 /// Writes the ACK that completes the handshake after the SYN-ACK `accepted`, with `data` as its payload.
@@ -61,8 +61,8 @@ pub(crate) fn tcp_request(out: &mut Vec<u8>, accepted: &IpPacket, data: &[u8]) -
         return None;
     };
     let numbers = (ack, seq.wrapping_add(1), TcpFlags::ACK.with(TcpFlags::PSH));
-    let envelope = reply_headers(accepted);
-    write_segment(&envelope, (dst_port, src_port), numbers, data, out)
+    let headers = reply_headers(accepted);
+    write_segment(&headers, (dst_port, src_port), numbers, data, out)
 }
 
 const fn reply_headers(packet: &IpPacket) -> OuterHeaders {
@@ -79,18 +79,18 @@ pub fn tcp_syn(
     ports: (u16, u16),
     seq: u32,
 ) -> Option<()> {
-    let envelope = OuterHeaders::new(from, to, Protocol::TCP);
-    write_segment(&envelope, ports, (seq, 0, TcpFlags::SYN), &[], out)
+    let headers = OuterHeaders::new(from, to, Protocol::TCP);
+    write_segment(&headers, ports, (seq, 0, TcpFlags::SYN), &[], out)
 }
 
 fn write_segment(
-    envelope: &OuterHeaders,
+    headers: &OuterHeaders,
     (src_port, dst_port): (u16, u16),
     (seq, ack, flags): (u32, u32, TcpFlags),
     data: &[u8],
     out: &mut Vec<u8>,
 ) -> Option<()> {
-    envelope.write(u16::try_from(tcp::HEADER_LEN + data.len()).ok()?, out)?;
+    headers.write(u16::try_from(tcp::HEADER_LEN + data.len()).ok()?, out)?;
     out.extend_from_slice(&src_port.to_be_bytes());
     out.extend_from_slice(&dst_port.to_be_bytes());
     out.extend_from_slice(&seq.to_be_bytes());
@@ -99,5 +99,5 @@ fn write_segment(
     let [high, low] = if flags.rst() { 0 } else { RECEIVE_WINDOW }.to_be_bytes();
     out.extend_from_slice(&[0x50, flags.0, high, low, 0, 0, 0, 0]);
     out.extend_from_slice(data);
-    envelope.write_checksum(tcp::CHECKSUM_OFFSET, ChecksumScope::PseudoHeader, out)
+    headers.write_checksum(tcp::CHECKSUM_OFFSET, out)
 }

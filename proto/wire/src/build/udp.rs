@@ -4,7 +4,7 @@ use core::net::SocketAddrV4;
 
 use types::{MacAddr, Protocol};
 
-use super::{ChecksumScope, DEFAULT_TTL, OuterHeaders};
+use super::{DEFAULT_TTL, OuterHeaders};
 use crate::udp;
 
 /// Writes a frame with one IPv4 UDP datagram into `out`. Returns `None` if `payload` is too long.
@@ -15,11 +15,11 @@ pub fn udp_v4(
     payload: &[u8],
 ) -> Option<()> {
     let (from, to) = ((src_mac, (*src.ip()).into()), (dst_mac, (*dst.ip()).into()));
-    let envelope = OuterHeaders::control(from, to, Protocol::UDP, DEFAULT_TTL);
+    let headers = OuterHeaders::control(from, to, Protocol::UDP, DEFAULT_TTL);
     let length = u16::try_from(udp::HEADER_LEN + payload.len()).ok()?;
-    envelope.write(length, out)?;
+    headers.write(length, out)?;
     let words = [src.port(), dst.port(), length, 0];
     out.extend(words.into_iter().flat_map(u16::to_be_bytes));
     out.extend(payload);
-    envelope.write_checksum(udp::CHECKSUM_OFFSET, ChecksumScope::PseudoHeader, out)
+    headers.write_checksum(udp::CHECKSUM_OFFSET, out)
 }

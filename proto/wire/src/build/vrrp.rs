@@ -4,8 +4,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use types::{MacAddr, Protocol};
 
-use super::{ChecksumScope, OuterHeaders};
+use super::OuterHeaders;
 use crate::bytes::put16;
+use crate::checksum::Sum;
 use crate::packet::{self, Frame, Payload};
 use crate::vrrp::{
     self, CHECKSUM_OFFSET, ChecksumForm, GROUP_V4, GROUP_V6, HEADER_LEN, Header, TTL,
@@ -29,10 +30,9 @@ pub fn vrrp_advertisement_v4(
 ) -> Result<(), TooManyAddresses> {
     let from = (MacAddr::virtual_v4(header.vrid), IpAddr::V4(src));
     let to = (MacAddr::multicast_v4(GROUP_V4), IpAddr::V4(GROUP_V4));
-    let envelope = OuterHeaders::control(from, to, Protocol::VRRP, TTL);
-    let covers = checksum_scope(envelope.src, form);
+    let headers = OuterHeaders::control(from, to, Protocol::VRRP, TTL);
     let octets = addresses.iter().map(Ipv4Addr::octets);
-    write_frame(out, &envelope, header, octets, covers)
+    write_frame(out, &headers, header, octets, form)
 }
 
 /// Writes an IPv6 VRRP advertisement for `addresses`, the first of which must be link-local, from `src`, the link-local
@@ -48,9 +48,9 @@ pub fn vrrp_advertisement_v6(
 ) -> Result<(), TooManyAddresses> {
     let from = (MacAddr::virtual_v6(header.vrid), IpAddr::V6(src));
     let to = (MacAddr::multicast_v6(GROUP_V6), IpAddr::V6(GROUP_V6));
-    let envelope = OuterHeaders::control(from, to, Protocol::VRRP, TTL);
+    let headers = OuterHeaders::control(from, to, Protocol::VRRP, TTL);
     let octets = addresses.iter().map(Ipv6Addr::octets);
-    write_frame(out, &envelope, header, octets, ChecksumScope::PseudoHeader)
+    write_frame(out, &headers, header, octets, ChecksumForm::PseudoHeader)
 }
 
 /// Rewrites a multicast `advertisement` for one unicast peer, as keepalived's `unicast_peer` expects: only the
@@ -67,36 +67,36 @@ pub fn vrrp_unicast(
     let message = advertisement.get(packet.layout.l4..packet.layout.end);
     let message = message.filter(|_| packet.payload == Payload::Vrrp)?;
     let from = (packet.src_mac, packet.src);
-    let envelope = OuterHeaders::control(from, (dst_mac, dst), Protocol::VRRP, TTL);
-    envelope.write(u16::try_from(message.len()).ok()?, out)?;
+    let headers = OuterHeaders::control(from, (dst_mac, dst), Protocol::VRRP, TTL);
+    headers.write(u16::try_from(message.len()).ok()?, out)?;
     out.extend_from_slice(message);
-    put16(out, envelope.message_offset() + CHECKSUM_OFFSET, 0)?;
-    envelope.write_checksum(CHECKSUM_OFFSET, checksum_scope(dst, form), out)
+    put16(out, headers.message_offset() + CHECKSUM_OFFSET, 0)?;
+    write_checksum(&headers, form, out)
 }
 
-/// What the VRRP checksum covers (RFC 9568 §5.2.8). Implementations differ only for IPv4.
-const fn checksum_scope(family: IpAddr, form: ChecksumForm) -> ChecksumScope {
-    match (family, form) {
-        (IpAddr::V4(_), ChecksumForm::Message) => ChecksumScope::Message,
-        (IpAddr::V4(_), ChecksumForm::PseudoHeader) | (IpAddr::V6(_), _) => {
-            ChecksumScope::PseudoHeader
-        }
+/// Writes the VRRP checksum (RFC 9568 §5.2.8). Implementations differ only for IPv4, so IPv6 ignores `form`.
+fn write_checksum(headers: &OuterHeaders, form: ChecksumForm, out: &mut [u8]) -> Option<()> {
+    if headers.src.is_ipv6() || form == ChecksumForm::PseudoHeader {
+        return headers.write_checksum(CHECKSUM_OFFSET, out);
     }
+    let message = out.get_mut(headers.message_offset()..)?;
+    let checksum = Sum::new().add_bytes(message).checksum();
+    put16(message, CHECKSUM_OFFSET, checksum)
 }
 
 fn write_frame<const N: usize>(
     out: &mut Vec<u8>,
-    envelope: &OuterHeaders,
+    headers: &OuterHeaders,
     header: Header,
     addresses: impl ExactSizeIterator<Item = [u8; N]>,
-    covers: ChecksumScope,
+    form: ChecksumForm,
 ) -> Result<(), TooManyAddresses> {
     let count = addresses.len();
     let written = u8::try_from(count).ok().and_then(|count| {
         let length = u16::try_from(HEADER_LEN + usize::from(count) * N).ok()?;
-        envelope.write(length, out)?;
+        headers.write(length, out)?;
         vrrp::write(header, count, addresses, out);
-        envelope.write_checksum(CHECKSUM_OFFSET, covers, out)
+        write_checksum(headers, form, out)
     });
     written.ok_or_else(|| {
         out.clear();

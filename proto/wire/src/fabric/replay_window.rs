@@ -1,12 +1,11 @@
 //! An anti-replay window over message sequence numbers, as in RFC 6479.
 
-/// The number of sequence numbers that one bitmap word covers.
 const WORD_BITS: u64 = u64::BITS as u64;
 /// The size of the bitmap ring in words. Several threads assign sequence numbers, so a delayed one may be overtaken by
 /// thousands of messages.
 const RING_WORDS: usize = 128;
 
-/// Identifies a fabric message by its sender's incarnation and sequence number.
+/// Identifies a fabric message by its sender's incarnation (process run) and sequence number.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct MessageId {
     /// The incarnation (process run) of the sender.
@@ -51,28 +50,24 @@ impl ReplayWindow {
         }
         // Clear the ring words that are reused as the window advances.
         for word in (newest + 1..=this).take(RING_WORDS) {
-            self.set_bitmap_word(word, 0);
+            if let Some(bits) = self.bitmap_word(word) {
+                *bits = 0;
+            }
         }
         self.newest = self.newest.max(id);
-        let (word, bit) = (self.bitmap_word(this), 1 << (id.sequence % WORD_BITS));
-        self.set_bitmap_word(this, word | bit);
-        word & bit == 0
+        let bit = 1_u64 << (id.sequence % WORD_BITS);
+        self.bitmap_word(this).is_some_and(|word| {
+            let is_new = *word & bit == 0;
+            *word |= bit;
+            is_new
+        })
     }
 
-    fn bitmap_word(&self, number: u64) -> u64 {
-        self.ring.get(ring_index(number)).copied().unwrap_or(0)
+    /// The word of the ring that holds the bitmap word `number`.
+    fn bitmap_word(&mut self, number: u64) -> Option<&mut u64> {
+        let index = usize::try_from(number % RING_WORDS as u64).ok()?;
+        self.ring.get_mut(index)
     }
-
-    fn set_bitmap_word(&mut self, number: u64, word: u64) {
-        if let Some(there) = self.ring.get_mut(ring_index(number)) {
-            *there = word;
-        }
-    }
-}
-
-/// The index in the ring of the bitmap word `number`.
-fn ring_index(number: u64) -> usize {
-    usize::try_from(number % RING_WORDS as u64).unwrap_or_default()
 }
 
 #[cfg(test)]

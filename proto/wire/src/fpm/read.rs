@@ -6,6 +6,7 @@ use ipnet::IpNet;
 
 use super::netlink::{self as nl, Attributes, take_element, u16_at, u32_at};
 use super::{FpmError, Hop, Message, NextHopObject, Protocol, RouteTarget};
+use crate::bytes::parse_ip;
 
 /// Decodes the FPM frame at the start of `bytes` into `messages`, and returns its length; `None` if it is incomplete.
 ///
@@ -114,10 +115,9 @@ fn read_hop(
     let other_family = attributes.get(nl::RTA_VIA);
     let other_family = other_family.map(|via| via.get(2..).unwrap_or_default());
     let gateway = read_address(attributes.get(nl::RTA_GATEWAY).or(other_family))?;
-    let encapsulation = attributes
-        .get(nl::RTA_ENCAP)
-        .or(attributes.get(nl::RTA_NEWDST));
-    Ok(encapsulation.is_none().then_some(Hop {
+    let lacks = |kind| attributes.get(kind).is_none();
+    let is_plain = lacks(nl::RTA_ENCAP) && lacks(nl::RTA_NEWDST);
+    Ok(is_plain.then_some(Hop {
         ifindex,
         gateway,
         weight,
@@ -153,10 +153,6 @@ fn read_next_hop_object(kind: u16, body: &[u8]) -> Result<Message, FpmError> {
 }
 
 fn read_address(value: Option<&[u8]>) -> Result<Option<IpAddr>, FpmError> {
-    let read = |value: &[u8]| {
-        let v4 = <[u8; 4]>::try_from(value).map(IpAddr::from);
-        v4.or_else(|_| <[u8; 16]>::try_from(value).map(IpAddr::from))
-    };
-    let address = value.map(read).transpose();
-    address.map_err(|_| FpmError::Length("an address"))
+    let read = |value| parse_ip(value).ok_or(FpmError::Length("an address"));
+    value.map(read).transpose()
 }

@@ -6,14 +6,12 @@ use ipnet::IpNet;
 
 use super::netlink as nl;
 use super::{Hop, Message, NextHopObject, Protocol, RouteTarget};
-use crate::bytes::put;
+use crate::bytes::{append_ip, put};
 
-/// The netlink message flags `NLM_F_REQUEST | NLM_F_REPLACE | NLM_F_CREATE`, with which the kernel would also accept
-/// the message.
+/// `NLM_F_REQUEST | NLM_F_REPLACE | NLM_F_CREATE`, with which the kernel would also accept the message.
 const NLMSG_FLAGS: u16 = 0x501;
 
-/// Appends an FPM frame for `message`, which may have at most a thousand next hops. Returns the netlink message inside
-/// it.
+/// Appends an FPM frame for `message`, which may have at most 1,000 next hops. Returns the netlink message in it.
 pub fn write<'a>(out: &'a mut Vec<u8>, message: &Message) -> &'a [u8] {
     let frame = out.len();
     out.extend([nl::FPM_VERSION, nl::FPM_TYPE_NETLINK, 0, 0]);
@@ -33,10 +31,9 @@ pub fn write<'a>(out: &'a mut Vec<u8>, message: &Message) -> &'a [u8] {
             nl::RTM_DELROUTE
         }
         Message::NextHopUpdate(id, content) => {
-            write_next_hop_object(out, *id, content.as_ref());
-            content
-                .as_ref()
-                .map_or(nl::RTM_DELNEXTHOP, |_| nl::RTM_NEWNEXTHOP)
+            let object = content.as_ref();
+            write_next_hop_object(out, *id, object);
+            object.map_or(nl::RTM_DELNEXTHOP, |_| nl::RTM_NEWNEXTHOP)
         }
     };
     let whole = length_since(out, frame);
@@ -103,10 +100,8 @@ fn write_next_hop_object(out: &mut Vec<u8>, id: u32, object: Option<&NextHopObje
 }
 
 fn write_address(out: &mut Vec<u8>, kind: u16, address: Option<IpAddr>) {
-    match address {
-        None => {}
-        Some(IpAddr::V4(ip)) => write_attr(out, kind, |out| out.extend(ip.octets())),
-        Some(IpAddr::V6(ip)) => write_attr(out, kind, |out| out.extend(ip.octets())),
+    if let Some(ip) = address {
+        write_attr(out, kind, |out| append_ip(out, ip));
     }
 }
 

@@ -14,8 +14,7 @@ pub struct EchoCodec {
 }
 
 impl EchoCodec {
-    /// Creates an echo codec for the address family of `remote`. `id` distinguishes its replies from those for other
-    /// programs.
+    /// Creates an echo codec for the address family of `remote`. `id` tells its replies from other programs'.
     pub const fn new(remote: IpAddr, id: u16) -> Self {
         let is_ipv4 = remote.is_ipv4();
         Self { is_ipv4, id }
@@ -47,13 +46,11 @@ impl EchoCodec {
         } else {
             (Some(packet), v6::ECHO_REPLY)
         };
-        let wanted = self.encode(kind, 0, sequence);
-        message
-            .and_then(|message| message.first_chunk::<8>())
-            .is_some_and(|[kind, code, _, _, rest @ ..]| {
-                let [wanted_kind, wanted_code, _, _, wanted_rest @ ..] = &wanted;
-                (kind, code, rest) == (wanted_kind, wanted_code, wanted_rest)
-            })
+        // The checksum is not compared.
+        let header = message.and_then(|message| message.first_chunk::<8>());
+        header.is_some_and(|&[a, b, _, _, e, f, g, h]| {
+            [a, b, 0, 0, e, f, g, h] == self.encode(kind, 0, sequence)
+        })
     }
 }
 

@@ -7,7 +7,7 @@ use types::{DropReason, MacAddr, Protocol};
 
 use super::{IGMP_QUERY, IGMP_REPORT, MLD_QUERY, MLD_REPORT, write_frame};
 use crate::IpPacket;
-use crate::bytes::{array_at, be16, byte_at};
+use crate::bytes::{array_at, be16, byte_at, parse_ip};
 use crate::checksum::Sum;
 
 const IGMP_V1_REPORT: u8 = 0x12;
@@ -107,7 +107,7 @@ impl Message {
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let code = byte_at(bytes, 0)?;
         let (start, width) = if code < MLD_QUERY { (4, 4) } else { (8, 16) };
-        let group = bytes.get(start..start + width).and_then(parse_address);
+        let group = bytes.get(start..start + width).and_then(parse_ip);
         let kind = match code {
             IGMP_V3_REPORT | MLD_V2_REPORT => return parse_records(bytes, width).map(Self::Report),
             IGMP_QUERY | MLD_QUERY => {
@@ -138,10 +138,7 @@ fn parse_records(bytes: &[u8], width: usize) -> Option<Vec<GroupRecord>> {
     for _ in 0..be16(bytes, 6)? {
         let [code, auxiliary_words] = array_at(rest, 0)?;
         let end = 4 + width * (1 + usize::from(be16(rest, 2)?));
-        let mut addresses = rest
-            .get(4..end)?
-            .chunks_exact(width)
-            .filter_map(parse_address);
+        let mut addresses = rest.get(4..end)?.chunks_exact(width).filter_map(parse_ip);
         rest = rest.get(end + 4 * usize::from(auxiliary_words)..)?;
         if let Some(kind) = RecordKind::ALL.into_iter().find(|it| *it as u8 == code) {
             records.push(GroupRecord {
@@ -152,12 +149,6 @@ fn parse_records(bytes: &[u8], width: usize) -> Option<Vec<GroupRecord>> {
         }
     }
     Some(records)
-}
-
-fn parse_address(bytes: &[u8]) -> Option<IpAddr> {
-    array_at::<16>(bytes, 0)
-        .map(IpAddr::from)
-        .or_else(|| array_at::<4>(bytes, 0).map(IpAddr::from))
 }
 
 fn ip_octets(address: IpAddr) -> Vec<u8> {
@@ -191,7 +182,7 @@ pub struct MessageBuilder {
 }
 
 impl MessageBuilder {
-    /// Builds a query, in IGMP version 2 or MLD version 1 if there is no `interval`. `max_response_time` must be under 12.8 s.
+    /// Builds a query, in IGMP version 2 or MLD version 1 if there is no `interval`. `max_response` must be under 12.8 s.
     pub fn query(
         self,
         group: Option<IpAddr>,

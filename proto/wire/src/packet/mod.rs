@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use types::{Endpoint, FlowKey, MacAddr, Protocol};
 
 use crate::bytes::be16;
-use crate::checksum::{Sum, pseudo_header_sum};
+use crate::checksum::initial_sum;
 pub use crate::ipv6::Fragment;
 use crate::tcp::TcpFlags;
 use crate::{arp, icmp, ndp, udp};
@@ -180,24 +180,20 @@ impl IpPacket {
     #[inline]
     pub fn split_l4<'a>(&self, frame: &'a [u8]) -> (&'a [u8], &'a [u8]) {
         let message = self.l4(frame);
+        let len = message.len();
         let (header_len, end) = match self.payload {
-            Payload::Tcp { payload_len, .. } => (
-                message.len().saturating_sub(payload_len.into()),
-                message.len(),
-            ),
-            Payload::Udp { payload_len, .. } => (
-                udp::HEADER_LEN,
-                message
-                    .len()
-                    .min(udp::HEADER_LEN + usize::from(payload_len)),
-            ),
+            Payload::Tcp { payload_len, .. } => (len.saturating_sub(payload_len.into()), len),
+            Payload::Udp { payload_len, .. } => {
+                let end = udp::HEADER_LEN + usize::from(payload_len);
+                (udp::HEADER_LEN, end.min(len))
+            }
             Payload::Echo { .. }
             | Payload::IcmpError(_)
             | Payload::Ndp(_)
             | Payload::OtherIcmp
             | Payload::Vrrp
             | Payload::LaterFragment
-            | Payload::Other => (0, message.len()),
+            | Payload::Other => (0, len),
         };
         let part = |range| message.get(range).unwrap_or_default();
         (part(0..header_len), part(header_len..end))
@@ -206,13 +202,10 @@ impl IpPacket {
     /// Whether the transport checksum of an unfragmented packet is valid, or absent in IPv4 UDP.
     pub fn has_valid_checksum(&self, frame: &[u8]) -> bool {
         let (header, data) = self.split_l4(frame);
-        let start = match self.protocol {
-            Protocol::UDP if be16(header, udp::CHECKSUM_OFFSET) == Some(0) => {
-                return self.src.is_ipv4();
-            }
-            Protocol::ICMP => Some(Sum::new()),
-            protocol => pseudo_header_sum(self.src, self.dst, protocol, header.len() + data.len()),
-        };
+        if self.protocol == Protocol::UDP && be16(header, udp::CHECKSUM_OFFSET) == Some(0) {
+            return self.src.is_ipv4();
+        }
+        let start = initial_sum(self.src, self.dst, self.protocol, header.len() + data.len());
         start.is_some_and(|sum| sum.add_bytes(header).add_bytes(data).is_intact())
     }
 

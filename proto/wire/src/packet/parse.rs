@@ -84,9 +84,7 @@ fn parse_v6(ethernet: &ethernet::Header, packet: &[u8]) -> Result<IpPacket, Drop
         dst: IpAddr::V6(header.dst),
         ttl: header.hop_limit,
         protocol: found.protocol,
-        fragment: found
-            .fragment
-            .filter(|fragment| fragment.more || fragment.offset > 0),
+        fragment: found.fragment.filter(|it| it.more || it.offset > 0),
         frame_offset: ethernet::HEADER_LEN + ipv6::HEADER_LEN + found.offset,
         message,
     };
@@ -134,8 +132,9 @@ impl TransportBytes<'_> {
         match (self.protocol, self.src) {
             (Protocol::TCP, _) => self.parse_tcp(),
             (Protocol::UDP, _) => self.parse_udp(),
-            (Protocol::ICMP, IpAddr::V4(_)) => self.parse_icmp_v4(),
-            (Protocol::ICMPV6, IpAddr::V6(_)) => self.parse_icmp_v6(),
+            (Protocol::ICMP, IpAddr::V4(_)) | (Protocol::ICMPV6, IpAddr::V6(_)) => {
+                self.parse_icmp()
+            }
             (Protocol::VRRP, _) => Ok(Payload::Vrrp),
             _ => Ok(Payload::Other),
         }
@@ -186,36 +185,21 @@ impl TransportBytes<'_> {
         })
     }
 
-    fn parse_icmp_v4(&self) -> Result<Payload, DropReason> {
+    fn parse_icmp(&self) -> Result<Payload, DropReason> {
         let [kind, code, _, _, rest @ ..] =
             array_at::<{ icmp::HEADER_LEN }>(self.message, 0).ok_or(DropReason::Malformed)?;
-        let [id @ .., _, _] = rest;
-        let id = u16::from_be_bytes(id);
-        match kind {
-            icmp::v4::ECHO_REQUEST if code == 0 => Ok(Payload::Echo { request: true, id }),
-            icmp::v4::ECHO_REPLY if code == 0 => Ok(Payload::Echo { request: false, id }),
-            _ => match icmp::ErrorKind::from_v4(kind, code, rest) {
-                Some(kind) if self.fragment.is_none() => self.parse_icmp_error(kind),
-                Some(_) | None => Ok(Payload::OtherIcmp),
-            },
+        if let (Some(request), 0) = (icmp::is_echo_request(self.protocol, kind), code) {
+            let [id @ .., _, _] = rest;
+            let id = u16::from_be_bytes(id);
+            return Ok(Payload::Echo { request, id });
         }
-    }
-
-    fn parse_icmp_v6(&self) -> Result<Payload, DropReason> {
-        let [kind, code, _, _, rest @ ..] =
-            array_at::<{ icmp::HEADER_LEN }>(self.message, 0).ok_or(DropReason::Malformed)?;
-        let [id @ .., _, _] = rest;
-        let id = u16::from_be_bytes(id);
-        match kind {
-            icmp::v6::ECHO_REQUEST if code == 0 => Ok(Payload::Echo { request: true, id }),
-            icmp::v6::ECHO_REPLY if code == 0 => Ok(Payload::Echo { request: false, id }),
-            // RFC 6980: fragments of neighbour discovery are ignored.
-            _ if self.fragment.is_some() => Ok(Payload::OtherIcmp),
-            _ => match icmp::ErrorKind::from_v6(kind, code, rest) {
-                Some(kind) => self.parse_icmp_error(kind),
-                None => self.parse_ndp(),
-            },
-        }
+        let error = match self.src {
+            // Fragmented errors are ignored, as is fragmented neighbour discovery (RFC 6980).
+            _ if self.fragment.is_some() => return Ok(Payload::OtherIcmp),
+            IpAddr::V4(_) => icmp::ErrorKind::from_v4(kind, code, rest),
+            IpAddr::V6(_) => icmp::ErrorKind::from_v6(kind, code, rest),
+        };
+        error.map_or_else(|| self.parse_ndp(), |kind| self.parse_icmp_error(kind))
     }
 
     fn parse_icmp_error(&self, kind: icmp::ErrorKind) -> Result<Payload, DropReason> {
@@ -231,30 +215,25 @@ impl TransportBytes<'_> {
         }))
     }
 
+    /// Parses an ICMP message that is neither an echo nor an error. Only ICMPv6 has Neighbor Discovery.
     fn parse_ndp(&self) -> Result<Payload, DropReason> {
         let (IpAddr::V6(src), IpAddr::V6(dst)) = (self.src, self.dst) else {
-            return Err(DropReason::Malformed);
+            return Ok(Payload::OtherIcmp);
         };
-        let carrier = ndp::IpHeaderFields {
+        let ip_header = ndp::IpHeaderFields {
             src,
             dst,
             hop_limit: self.ttl,
         };
-        match ndp::Message::parse(carrier, self.message) {
+        match ndp::Message::parse(ip_header, self.message) {
             Ok(message) => self.verify_checksum().map(|()| Payload::Ndp(message)),
             Err(ndp::NdpError::OtherType(_)) => Ok(Payload::OtherIcmp),
             Err(ndp::NdpError::Invalid) => Err(DropReason::Malformed),
         }
     }
 
-    /// Verifies the ICMP checksum, which covers a pseudo-header only in ICMPv6.
     fn verify_checksum(&self) -> Result<(), DropReason> {
-        let start = match self.src {
-            IpAddr::V4(_) => Some(checksum::Sum::new()),
-            IpAddr::V6(_) => {
-                checksum::pseudo_header_sum(self.src, self.dst, self.protocol, self.message.len())
-            }
-        };
+        let start = checksum::initial_sum(self.src, self.dst, self.protocol, self.message.len());
         match start {
             Some(sum) if sum.add_bytes(self.message).is_intact() => Ok(()),
             Some(_) | None => Err(DropReason::BadChecksum),

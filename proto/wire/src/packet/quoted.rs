@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use types::{DropReason, Endpoint, FlowKey, Protocol};
 
 use super::{Layout, QuotedPacket, echo_ports};
-use crate::bytes::{array_at, be16, byte_at};
+use crate::bytes::{array_at, be16};
 use crate::{icmp, ipv4, ipv6};
 
 /// Parses the IPv4 packet quoted in an ICMP error, at offset `l3` of the frame. `None` if it has no flow key: a
@@ -19,10 +19,8 @@ pub(super) fn parse_v4(quotation: &[u8], l3: usize) -> Result<Option<QuotedPacke
     }
     // Exclude extensions (RFC 4884) and padding after the quoted packet's length. Some routers quote a modified length,
     // so always keep the ports.
-    let end = header
-        .total_len
-        .max(header.header_len + 8)
-        .min(quotation.len());
+    let claimed_len = header.total_len.max(header.header_len + 8);
+    let end = claimed_len.min(quotation.len());
     let transport = quotation
         .get(header.header_len..end)
         .ok_or(DropReason::Malformed)?;
@@ -80,16 +78,11 @@ fn parse_transport(
     if !has_ports_or_echo_id(protocol, src) {
         return Ok(None);
     }
-    let first: [u8; 8] = array_at(transport, 0).ok_or(DropReason::Malformed)?;
-    let kind = byte_at(&first, 0).ok_or(DropReason::Malformed)?;
-    let is_echo_request = match (protocol, src) {
-        (Protocol::TCP | Protocol::UDP, _) => None,
-        (Protocol::ICMP, IpAddr::V4(_)) if kind == icmp::v4::ECHO_REQUEST => Some(true),
-        (Protocol::ICMP, IpAddr::V4(_)) if kind == icmp::v4::ECHO_REPLY => Some(false),
-        (Protocol::ICMPV6, IpAddr::V6(_)) if kind == icmp::v6::ECHO_REQUEST => Some(true),
-        (Protocol::ICMPV6, IpAddr::V6(_)) if kind == icmp::v6::ECHO_REPLY => Some(false),
-        _ => return Ok(None),
-    };
+    let first @ [kind, ..] = array_at::<8>(transport, 0).ok_or(DropReason::Malformed)?;
+    let is_echo_request = icmp::is_echo_request(protocol, kind);
+    if protocol.is_icmp() && is_echo_request.is_none() {
+        return Ok(None);
+    }
     let word = |at| be16(&first, at).ok_or(DropReason::Malformed);
     let ports = match is_echo_request {
         None => (word(0)?, word(2)?),
@@ -98,8 +91,7 @@ fn parse_transport(
     Ok(with_ports(ports, is_echo_request))
 }
 
-/// Whether `protocol` is TCP, UDP or the ICMP version of the address `family`, whose flow keys have ports or an
-/// identifier.
+/// Whether `protocol` is TCP, UDP or the ICMP version of the address `family`.
 fn has_ports_or_echo_id(protocol: Protocol, family: IpAddr) -> bool {
     match protocol {
         Protocol::TCP | Protocol::UDP => true,

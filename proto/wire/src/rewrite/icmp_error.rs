@@ -7,10 +7,7 @@ use std::net::IpAddr;
 
 use types::{Endpoint, Protocol};
 
-use super::{
-    RewriteError, icmp_address_delta, network, patch_checksum, recompute_checksum, set_ports,
-    set_u16,
-};
+use super::{RewriteError, network, patch_checksum, recompute_checksum, set_echo_id, set_ports};
 use crate::checksum::ChecksumDelta;
 use crate::packet::{IpPacket, Payload, QuotedPacket};
 use crate::{icmp, tcp, udp};
@@ -40,7 +37,7 @@ pub fn translate_icmp_error(
     match inner.is_echo_request {
         Some(request) => {
             let id = if request { src.port } else { dst.port };
-            rewrite_quoted_echo(quoted, inner, id, change)?;
+            set_echo_id(quoted, inner.layout, inner.key.src.ip, id, change)?;
         }
         None if inner.key.protocol.is_portless() => {}
         None => rewrite_quoted_ports(quoted, inner, (src.port, dst.port), change)?,
@@ -55,21 +52,6 @@ pub fn translate_icmp_error(
     recompute_checksum(frame, &renewed, icmp::CHECKSUM_OFFSET).ok_or(RewriteError::FrameTooShort)
 }
 
-fn rewrite_quoted_echo(
-    quoted: &mut [u8],
-    inner: &QuotedPacket,
-    id: u16,
-    addresses: ChecksumDelta,
-) -> Result<(), RewriteError> {
-    let l4 = inner.layout.l4;
-    let change = icmp_address_delta(inner.key.src.ip, addresses);
-    let change = set_u16(quoted, l4 + icmp::IDENTIFIER_OFFSET, id, change)?;
-    quoted
-        .get_mut(l4..)
-        .and_then(|message| icmp::update_checksum(message, change))
-        .ok_or(RewriteError::FrameTooShort)
-}
-
 fn rewrite_quoted_ports(
     quoted: &mut [u8],
     inner: &QuotedPacket,
@@ -79,9 +61,8 @@ fn rewrite_quoted_ports(
     let l4 = inner.layout.l4;
     let change = set_ports(quoted, l4, src, dst, addresses)?;
     if inner.key.protocol == Protocol::UDP {
-        patch_checksum(quoted, l4 + udp::CHECKSUM_OFFSET, |sum| {
-            change.apply_udp(sum)
-        })
+        let at = l4 + udp::CHECKSUM_OFFSET;
+        patch_checksum(quoted, at, |sum| change.apply_udp(sum))
     } else if quoted.len() >= l4 + tcp::CHECKSUM_OFFSET + 2 {
         patch_checksum(quoted, l4 + tcp::CHECKSUM_OFFSET, |sum| change.apply(sum))
     } else {

@@ -12,8 +12,8 @@ use std::net::IpAddr;
 use types::{DropReason, Endpoint, MacAddr, Protocol};
 
 use crate::bytes::{be16, byte_at, put, put16};
-use crate::checksum::{ChecksumDelta, pseudo_header_sum};
-use crate::packet::{IpPacket, Payload};
+use crate::checksum::{ChecksumDelta, initial_sum};
+use crate::packet::{IpPacket, Layout, Payload};
 use crate::{icmp, ipv4, ipv6, tcp, udp};
 pub use icmp_error::translate_icmp_error;
 pub use mss::clamp_mss;
@@ -67,9 +67,8 @@ pub fn translate(
         Payload::Udp { .. } => {
             let change = network::set_addresses(frame, packet.layout.l3, new_src.ip, new_dst.ip)?;
             let change = set_ports(frame, l4, new_src.port, new_dst.port, change)?;
-            patch_checksum(frame, l4 + udp::CHECKSUM_OFFSET, |sum| {
-                change.apply_udp(sum)
-            })
+            let at = l4 + udp::CHECKSUM_OFFSET;
+            patch_checksum(frame, at, |sum| change.apply_udp(sum))
         }
         Payload::Tcp { .. } => {
             let change = network::set_addresses(frame, packet.layout.l3, new_src.ip, new_dst.ip)?;
@@ -79,12 +78,7 @@ pub fn translate(
         Payload::Echo { request, .. } => {
             let id = if request { new_src.port } else { new_dst.port };
             let change = network::set_addresses(frame, packet.layout.l3, new_src.ip, new_dst.ip)?;
-            let change = icmp_address_delta(packet.src, change);
-            let change = set_u16(frame, l4 + icmp::IDENTIFIER_OFFSET, id, change)?;
-            frame
-                .get_mut(l4..packet.layout.end)
-                .and_then(|message| icmp::update_checksum(message, change))
-                .ok_or(RewriteError::FrameTooShort)
+            set_echo_id(frame, packet.layout, packet.src, id, change)
         }
         Payload::Other if packet.protocol.is_portless() => {
             let change = network::set_addresses(frame, packet.layout.l3, new_src.ip, new_dst.ip)?;
@@ -192,23 +186,14 @@ pub fn complete_l4_checksum(frame: &mut [u8], packet: &IpPacket) -> Result<(), R
 fn recompute_checksum(frame: &mut [u8], packet: &IpPacket, at: usize) -> Option<()> {
     let message = frame.get_mut(packet.layout.l4..packet.layout.end)?;
     // The checksum does not cover bytes beyond the UDP length.
-    let length = match packet.payload {
-        Payload::Udp { payload_len, .. } => udp::HEADER_LEN + usize::from(payload_len),
-        Payload::Tcp { .. }
-        | Payload::Echo { .. }
-        | Payload::IcmpError(_)
-        | Payload::Ndp(_)
-        | Payload::OtherIcmp
-        | Payload::Vrrp
-        | Payload::LaterFragment
-        | Payload::Other => message.len(),
+    let length = if let Payload::Udp { payload_len, .. } = packet.payload {
+        udp::HEADER_LEN + usize::from(payload_len)
+    } else {
+        message.len()
     };
     let message = message.get_mut(..length)?;
     put16(message, at, 0)?;
-    let start = match packet.protocol {
-        Protocol::ICMP => crate::checksum::Sum::new(),
-        protocol => pseudo_header_sum(packet.src, packet.dst, protocol, length)?,
-    };
+    let start = initial_sum(packet.src, packet.dst, packet.protocol, length)?;
     let checksum = match (start.add_bytes(message).checksum(), packet.protocol) {
         (0, Protocol::UDP) => 0xffff,
         (checksum, _) => checksum,
@@ -216,12 +201,23 @@ fn recompute_checksum(frame: &mut [u8], packet: &IpPacket, at: usize) -> Option<
     put16(message, at, checksum)
 }
 
-/// The effect of an address change on the ICMP checksum: only ICMPv6 has a pseudo-header.
-fn icmp_address_delta(family: IpAddr, addresses: ChecksumDelta) -> ChecksumDelta {
-    match family {
+/// Writes the identifier of an ICMP echo. Its checksum also gets the update for changed `addresses` if `family` is
+/// IPv6, because only ICMPv6 has a pseudo-header.
+fn set_echo_id(
+    frame: &mut [u8],
+    layout: Layout,
+    family: IpAddr,
+    id: u16,
+    addresses: ChecksumDelta,
+) -> Result<(), RewriteError> {
+    let change = match family {
         IpAddr::V4(_) => ChecksumDelta::none(),
         IpAddr::V6(_) => addresses,
-    }
+    };
+    let change = set_u16(frame, layout.l4 + icmp::IDENTIFIER_OFFSET, id, change)?;
+    let message = frame.get_mut(layout.l4..layout.end);
+    let updated = message.and_then(|message| icmp::update_checksum(message, change));
+    updated.ok_or(RewriteError::FrameTooShort)
 }
 
 /// Writes both ports of a TCP or UDP header, and adds the difference to the checksum update `change`.

@@ -51,11 +51,8 @@ fn set_addresses_v6(header: &mut [u8], src: Ipv6Addr, dst: Ipv6Addr) -> Option<C
     let old_dst = Ipv6Addr::from_octets(array_at(header, ipv6::offset::DESTINATION)?);
     put(header, ipv6::offset::SOURCE, src.octets())?;
     put(header, ipv6::offset::DESTINATION, dst.octets())?;
-    Some(
-        ChecksumDelta::none()
-            .replace_ipv6(old_src, src)
-            .replace_ipv6(old_dst, dst),
-    )
+    let change = ChecksumDelta::none().replace_ipv6(old_src, src);
+    Some(change.replace_ipv6(old_dst, dst))
 }
 
 /// Sets the TTL of the IPv4 header at `l3`, and updates the header checksum.
@@ -67,9 +64,7 @@ pub(crate) fn set_ttl(frame: &mut [u8], l3: usize, ttl: u8) -> Option<()> {
     let [old, protocol] = array_at(header, ipv4::offset::TTL)?;
     let word = |ttl| u16::from_be_bytes([ttl, protocol]);
     let checksum = be16(header, ipv4::offset::CHECKSUM)?;
-    let changed = ChecksumDelta::none()
-        .replace_u16(word(old), word(ttl))
-        .apply(checksum);
-    put16(header, ipv4::offset::CHECKSUM, changed)?;
+    let change = ChecksumDelta::none().replace_u16(word(old), word(ttl));
+    put16(header, ipv4::offset::CHECKSUM, change.apply(checksum))?;
     put(header, ipv4::offset::TTL, [ttl])
 }

@@ -58,11 +58,11 @@ pub struct Attributes<'a> {
     pub disable_forward: Option<()>,
     /// The session's remaining idle time in seconds. Sent only for a session that has already existed on both routers.
     pub remaining_s: Option<u32>,
-    /// How many times the session has changed its waypoints.
+    /// How many times the session has changed its waypoints (its addresses and ports between the two routers).
     pub waypoint_moves: Option<u32>,
-    /// The session's waypoints as the sender sees them.
+    /// The session's waypoints (addresses and ports between the two routers) as the sender sees them.
     pub sender_view: Option<WaypointPair>,
-    /// The session's waypoints as the receiver last reported seeing them.
+    /// The session's waypoints (addresses and ports between the two routers) as the receiver last reported seeing them.
     pub receiver_view: Option<WaypointPair>,
     /// The endpoint to which the responder has translated the session's source.
     pub translated_source: Option<Endpoint>,

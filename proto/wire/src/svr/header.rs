@@ -82,8 +82,7 @@ pub enum ControlType {
 }
 
 impl ControlType {
-    /// The control type of a session inventory, whose payload lists the sessions that the sender holds after a
-    /// takeover.
+    /// The control type of a session inventory, which lists the sessions that the sender holds after a takeover.
     pub const INVENTORY: Self = Self::Other(128);
 }
 
@@ -146,7 +145,7 @@ impl TcpNumbers {
     }
 }
 
-/// Identifies the sender of SVR messages: one incarnation of one node.
+/// Identifies the sender of SVR messages: one incarnation (process run) of one node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct SenderId {
     /// The cluster ID, which is the same for nodes that share their sessions.

@@ -123,14 +123,11 @@ impl TrafficKey {
     /// Appends the decrypted packet to `out`. Returns `None`, and appends nothing, if it is not authentic.
     pub fn open(&self, sealed: &[u8], out: &mut Vec<u8>) -> Option<()> {
         Header::read(sealed).filter(|it| it.salt == self.salt)?;
-        let (start, nonce) = (
-            out.len(),
-            Nonce::assume_unique_for_key(array_at(sealed, 0)?),
-        );
+        let nonce = Nonce::assume_unique_for_key(array_at(sealed, 0)?);
+        let start = out.len();
         out.extend_from_slice(sealed.get(HEADER_LEN..)?);
-        let opened = self
-            .key
-            .open_in_place(nonce, Aad::empty(), out.get_mut(start..)?);
+        let text = out.get_mut(start..)?;
+        let opened = self.key.open_in_place(nonce, Aad::empty(), text);
         let length = opened.ok().map(|it| it.len());
         out.truncate(start + length.unwrap_or_default());
         length.map(drop)

@@ -5,9 +5,8 @@ use std::net::IpAddr;
 use types::Endpoint;
 
 use super::MetadataError;
-use crate::bytes::be16;
+use crate::bytes::{append_ip, be16, parse_ip};
 
-/// The maximum number of attributes in one metadata section.
 const MAX_ATTRIBUTES: usize = 64;
 
 /// A type that can be the value of a TLV attribute.
@@ -35,10 +34,8 @@ pub(super) fn for_each_attribute<'a>(
         take(kind, value).ok_or(MetadataError::Attribute(kind))?;
         section = rest;
     }
-    section
-        .is_empty()
-        .then_some(())
-        .ok_or(MetadataError::Length)
+    let is_complete = section.is_empty();
+    is_complete.then_some(()).ok_or(MetadataError::Length)
 }
 
 /// Decodes an attribute into `field`, unless an earlier attribute of the same type has set it.
@@ -108,16 +105,11 @@ impl<'a> Value<'a> for &'a str {
 
 impl Value<'_> for IpAddr {
     fn read(bytes: &[u8]) -> Option<Self> {
-        let v4 = <[u8; 4]>::try_from(bytes).map(Self::from);
-        v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(Self::from))
-            .ok()
+        parse_ip(bytes)
     }
 
     fn write(&self, out: &mut Vec<u8>) -> Option<()> {
-        match self {
-            Self::V4(ip) => out.extend(ip.octets()),
-            Self::V6(ip) => out.extend(ip.octets()),
-        }
+        append_ip(out, *self);
         Some(())
     }
 }

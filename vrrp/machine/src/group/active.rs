@@ -4,7 +4,7 @@ use core::cmp::Ordering;
 
 use types::{Epoch, Instant, PeerState, SwitchoverReason};
 
-use super::action::{Action, DetectionSource, DualActive, GroupReport, TransitionCause};
+use super::action::{Action, DetectionSource, DualActive, GroupReport, StateName, TransitionCause};
 use super::backup::BackupState;
 use super::dual_active::PeerMessage;
 use super::event::{MemberId, PeerClaim};
@@ -50,8 +50,7 @@ impl Group {
         }
     }
 
-    /// Handles a third-party or priority 0 advertisement by RFC 9568 §6.4.3. The whole group follows the member's
-    /// result.
+    /// Handles a third-party or priority 0 advertisement by RFC 9568 §6.4.3. The group follows the member's result.
     fn elect_by_rfc(&mut self, id: MemberId, advert: Advert, now: Instant) -> Vec<Action> {
         let Some(member) = self.members.get_mut(usize::from(id.0)) else {
             return Vec::new();
@@ -85,7 +84,6 @@ impl Group {
         epoch: Epoch,
         now: Instant,
     ) -> Vec<Action> {
-        self.highest_epoch = self.highest_epoch.max(claim.epoch);
         if claim.state == PeerState::Active {
             let verdict = election::elect_by_epoch(epoch, claim.epoch);
             let by = DetectionSource::Heartbeat;
@@ -107,8 +105,7 @@ impl Group {
             }
         } else {
             let mut actions = Vec::new();
-            if self.peer.in_conflict {
-                self.peer.in_conflict = false;
+            if std::mem::take(&mut self.peer.in_conflict) {
                 actions.extend(self.announce_all());
                 actions.push(Action::Report(GroupReport::ConflictOver));
             }
@@ -152,11 +149,8 @@ impl Group {
         } else if is_past || seen.owner() == Some(self.plan.node) || self.has_just_won(now) {
             self.raise_epoch(epoch)
         } else {
-            self.yield_to_active_peer(
-                TransitionCause::HigherEpoch(seen),
-                DetectionSource::Cluster,
-                now,
-            )
+            let cause = TransitionCause::HigherEpoch(seen);
+            self.yield_to_active_peer(cause, DetectionSource::Cluster, now)
         }
     }
 
@@ -196,8 +190,7 @@ impl Group {
         actions
     }
 
-    /// Steps down because another node is already Active: all members become Backup at once, without sending priority
-    /// 0.
+    /// Steps down because another node is already Active: all members become Backup without sending priority 0.
     pub(super) fn yield_to_active_peer(
         &mut self,
         cause: TransitionCause,
@@ -209,11 +202,9 @@ impl Group {
         }
         let from = self.state_name();
         let mut actions = vec![Action::CloseGate];
-        actions.extend(self.drive_members(RouterEvent::Yield, now));
-        self.role = Role::Backup(BackupState::holding_until(now));
+        let backup = BackupState::holding_until(now);
+        actions.extend(self.become_backup(backup, RouterEvent::Yield, now));
         self.active_last_seen_at = Some(now);
-        self.peer.in_conflict = false;
-        actions.push(Action::Heartbeat);
         actions.extend(self.report_dual_active(found_by, now));
         actions.push(self.report_transition(from, cause, now, now));
         actions
@@ -238,27 +229,36 @@ impl Group {
         hold_until: Instant,
         now: Instant,
     ) -> Vec<Action> {
-        match self.role {
-            Role::Active { .. } => {
-                let from = self.state_name();
-                let mut actions = vec![Action::Drain];
-                actions.extend(self.drive_members(RouterEvent::Withdraw, now));
-                let reason = if let TransitionCause::Release(reason) = cause {
-                    reason
-                } else {
-                    SwitchoverReason::OutOfReach
-                };
-                self.role = Role::Backup(BackupState::released(reason, now, hold_until));
-                self.peer.in_conflict = false;
-                actions.push(Action::Heartbeat);
-                actions.push(self.report_transition(from, cause, now, now));
-                let peer = self.peer.current_claim();
-                if peer.is_some_and(|claim| claim.state == PeerState::Active) {
-                    actions.extend(self.on_successor_active(now));
-                }
-                actions
-            }
-            Role::Initialize | Role::Backup(_) => Vec::new(),
+        if !self.is_active() {
+            return Vec::new();
         }
+        let reason = if let TransitionCause::Release(reason) = cause {
+            reason
+        } else {
+            SwitchoverReason::OutOfReach
+        };
+        let mut actions = vec![Action::Drain];
+        let backup = BackupState::released(reason, now, hold_until);
+        actions.extend(self.become_backup(backup, RouterEvent::Withdraw, now));
+        actions.push(self.report_transition(StateName::Active, cause, now, now));
+        let peer = self.peer.current_claim();
+        if peer.is_some_and(|claim| claim.state == PeerState::Active) {
+            actions.extend(self.on_successor_active(now));
+        }
+        actions
+    }
+
+    /// Leaves the Active state: passes `event` to the members, enters `backup` and sends a heartbeat.
+    pub(super) fn become_backup(
+        &mut self,
+        backup: BackupState,
+        event: RouterEvent,
+        now: Instant,
+    ) -> Vec<Action> {
+        let mut actions = self.drive_members(event, now);
+        self.role = Role::Backup(backup);
+        self.peer.in_conflict = false;
+        actions.push(Action::Heartbeat);
+        actions
     }
 }

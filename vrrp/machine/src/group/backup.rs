@@ -173,7 +173,6 @@ impl Group {
         Some(Action::Report(GroupReport::HandedOver { after }))
     }
 
-    /// Closes the epoch fence once the drain period has ended.
     pub(super) fn finish_drain_if_due(&mut self, now: Instant) -> Vec<Action> {
         match &mut self.role {
             Role::Backup(backup) if backup.drain_deadline().is_some_and(|end| end <= now) => {
@@ -223,16 +222,11 @@ impl Group {
                 })
             })
             .max()?;
-        let grace = match backup.evidence {
-            // The peer has reported stepping down, so no grace period is needed.
-            TakeoverEvidence::SteppedDown(_) => None,
-            TakeoverEvidence::None
-            | TakeoverEvidence::Resigned(_)
-            | TakeoverEvidence::HeartbeatsStopped(_) => backup.grace_until,
-        };
-        let due = down_at
-            .max(backup.hold_until)
-            .max(grace.unwrap_or(Instant::START));
+        // No grace period is needed if the peer has reported stepping down.
+        let has_stepped_down = matches!(backup.evidence, TakeoverEvidence::SteppedDown(_));
+        let grace = backup.grace_until.filter(|_| !has_stepped_down);
+        let due = down_at.max(backup.hold_until);
+        let due = due.max(grace.unwrap_or(Instant::START));
         Some(due + self.election_delay(backup))
     }
 
@@ -240,6 +234,7 @@ impl Group {
     /// Active nodes. More links win, then the better priority. Without heartbeats, a node with a penalty also waits, so
     /// that other routers can take over or reclaim an offered role.
     fn election_delay(&self, backup: &BackupState) -> Duration {
+        let has_resigned = matches!(backup.evidence, TakeoverEvidence::Resigned(_));
         let downs = match self.peer.current_claim() {
             Some(claim) => u32::from(match claim.state {
                 PeerState::Backup | PeerState::Fault => {
@@ -249,13 +244,8 @@ impl Group {
                 PeerState::Released => claim.links_down() < self.links_down(),
                 PeerState::Initialize | PeerState::Active => false,
             }),
-            None => match backup.evidence {
-                TakeoverEvidence::Resigned(_) if self.total_penalty() > 0 => 2,
-                TakeoverEvidence::None
-                | TakeoverEvidence::HeartbeatsStopped(_)
-                | TakeoverEvidence::Resigned(_)
-                | TakeoverEvidence::SteppedDown(_) => u32::from(self.links_down() > 0),
-            },
+            None if has_resigned && self.total_penalty() > 0 => 2,
+            None => u32::from(self.links_down() > 0),
         };
         self.down_interval() * downs
     }
@@ -271,25 +261,19 @@ impl Group {
     }
 
     pub(super) fn take_over_if_due(&mut self, now: Instant) -> Vec<Action> {
-        let forbidden = self.blocking_peer_claim();
-        let Role::Backup(backup) = self.role else {
+        let Role::Backup(mut backup) = self.role else {
             return Vec::new();
         };
         if self.takeover_due_at(&backup).is_none_or(|at| now < at) {
             return Vec::new();
         }
-        match forbidden {
-            None => self.become_active(backup, now),
-            Some(claim) => {
-                self.role = Role::Backup(BackupState {
-                    missing_adverts_reported: true,
-                    ..backup
-                });
-                vec![Action::Report(GroupReport::AdvertsUnheard {
-                    peer: claim.node,
-                })]
-            }
-        }
+        let Some(claim) = self.blocking_peer_claim() else {
+            return self.become_active(backup, now);
+        };
+        backup.missing_adverts_reported = true;
+        self.role = Role::Backup(backup);
+        let report = GroupReport::AdvertsUnheard { peer: claim.node };
+        vec![Action::Report(report)]
     }
 
     /// Makes all members Active at once, under an epoch above every epoch seen so far.
@@ -392,15 +376,5 @@ impl Group {
         } else {
             Vec::new()
         }
-    }
-
-    pub(super) fn on_timeout_as_backup(&mut self, last: PeerClaim, now: Instant) -> Vec<Action> {
-        let Role::Backup(backup) = &mut self.role else {
-            return Vec::new();
-        };
-        if last.state == PeerState::Active {
-            backup.record_liveness_loss(now);
-        }
-        self.take_over_if_due(now)
     }
 }

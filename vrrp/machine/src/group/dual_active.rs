@@ -34,7 +34,6 @@ pub(super) enum PeerMessage {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct DualActiveState {
     round: Option<ConflictRound>,
-    /// When this node last won a dual-active election against the peer.
     last_won_at: Option<Instant>,
     /// When to assert the active role a second time.
     pub(super) reassert_at: Option<Instant>,
@@ -42,7 +41,7 @@ pub(super) struct DualActiveState {
 
 /// A series of messages from the other Active node, each within three intervals of the previous one. Earlier rounds are
 /// ignored, because they may concern another epoch claim.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct ConflictRound {
     first_at: Instant,
     last_at: Instant,
@@ -85,11 +84,7 @@ impl Group {
         let known = self.conflict.current_round(interval, now);
         let mut round = known.unwrap_or(ConflictRound {
             first_at: now,
-            last_at: now,
-            advert: None,
-            probe: None,
-            last_replied_at: None,
-            is_conceded: false,
+            ..ConflictRound::default()
         });
         round.last_at = now;
         let is_new = match message {
@@ -122,10 +117,8 @@ impl Group {
                 if round.acknowledging_probe().is_some() && !round.is_conceded {
                     self.probing
                         .schedule_extra_probe(round.first_at + interval / 2);
-                    self.conflict.round = Some(ConflictRound {
-                        is_conceded: true,
-                        ..round
-                    });
+                    round.is_conceded = true;
+                    self.conflict.round = Some(round);
                 }
                 Vec::new()
             }
@@ -175,8 +168,7 @@ impl Group {
         self.clear_probe_holds();
     }
 
-    /// Whether this node won a conflict so recently that a higher epoch from the control group may be the loser's
-    /// claim.
+    /// Whether this node won a conflict so recently that a higher epoch from the control group may be the loser's.
     pub(super) fn has_just_won(&self, now: Instant) -> bool {
         self.conflict
             .last_won_at
@@ -190,10 +182,8 @@ impl Group {
             return Vec::new();
         }
         self.probing.schedule_reply(true, now);
-        let linked = self.members.iter().filter(|member| member.link_up);
-        linked
-            .flat_map(|member| self.advertise_and_announce(member.id))
-            .collect()
+        let assert_role = |id| self.advertise_and_announce(id);
+        self.linked().flat_map(assert_role).collect()
     }
 
     fn advertise_and_announce(&self, member: MemberId) -> Vec<Action> {
@@ -210,10 +200,8 @@ impl Group {
     fn decide_conflict(&self, round: &ConflictRound) -> Option<(ElectionResult, TransitionCause)> {
         if let (Role::Active { epoch }, Some(theirs)) = (self.role, round.acknowledging_probe()) {
             let sender = theirs.sender()?;
-            let count = theirs
-                .epochs_ahead_of(epoch)
-                .map(|lead| epoch.count() + lead);
-            let claimed = count.map_or(Epoch::NONE, |count| Epoch::new(count, sender));
+            let lead = theirs.epochs_ahead_of(epoch);
+            let claimed = lead.map_or(Epoch::NONE, |lead| Epoch::new(epoch.count() + lead, sender));
             return Some(match self.links_down().cmp(&theirs.links_down.into()) {
                 Ordering::Less => (ElectionResult::Stay, TransitionCause::BetterPeer(sender)),
                 Ordering::Greater => (ElectionResult::Yield, TransitionCause::BetterPeer(sender)),
@@ -224,10 +212,8 @@ impl Group {
             });
         }
         let theirs = round.advert?;
-        Some((
-            self.decide_by_priority(theirs),
-            TransitionCause::BetterPeer(theirs.1),
-        ))
+        let cause = TransitionCause::BetterPeer(theirs.1);
+        Some((self.decide_by_priority(theirs), cause))
     }
 
     /// Decides a dual-active conflict by priority and node ID. Link counts take precedence if the peer's heartbeats

@@ -23,8 +23,7 @@ use crate::tracking::{PriorityPenalty, tracking_interval};
 /// third-party routers react.
 const PENALTY_ADVERT_DELAY: Duration = Duration::from_secs(1);
 
-/// The priority penalty for each virtual router whose link is down. It exceeds the total penalty for tracked
-/// neighbours.
+/// The priority penalty for each virtual router whose link is down. It exceeds that for all tracked neighbours.
 pub const LINK_DOWN_PENALTY: u16 = 1024;
 /// The penalty for maintenance, and the maximum total penalty for tracked neighbours.
 const MAX_TRACKING_PENALTY: u16 = LINK_DOWN_PENALTY - 1;
@@ -79,7 +78,7 @@ const fn takeover_rank(priority: Priority, lost: u16, node: NodeId) -> TakeoverR
 }
 
 impl PeerClaim {
-    /// The peer's rank, by which two Backups determine which takes over first.
+    /// The peer's links, priority and node ID, by which two Backups determine which takes over first.
     pub(super) const fn takeover_rank(&self) -> TakeoverRank {
         takeover_rank(self.priority, self.lost, self.node)
     }
@@ -96,7 +95,7 @@ impl Group {
         self.priority_state.priority
     }
 
-    /// This node's takeover rank, equal to what the peer computes from its heartbeats.
+    /// This node's position in the takeover order of two Backups, equal to what the peer computes from its heartbeats.
     pub(super) fn takeover_rank(&self) -> TakeoverRank {
         takeover_rank(self.plan.priority, self.total_penalty(), self.plan.node)
     }
@@ -106,7 +105,6 @@ impl Group {
         tracking_interval(self.plan.interval)
     }
 
-    /// The number of local virtual routers whose link is down.
     pub(super) fn links_down(&self) -> u16 {
         let down = self.members.iter().filter(|member| !member.link_up);
         // Limit the count to what a heartbeat can encode.
@@ -146,11 +144,8 @@ impl Group {
     /// Recomputes the virtual routers' effective priority after each event. A Backup also counts returning neighbours
     /// as lost, and doubtful ones if it preempts.
     pub(super) fn update_effective_priority(&mut self, now: Instant) {
-        let PriorityPenalty {
-            lost,
-            doubtful,
-            returning,
-        } = self.priority_state.penalty();
+        let tracked = self.priority_state.penalty();
+        let (lost, doubtful, returning) = (tracked.lost, tracked.doubtful, tracked.returning);
         // Advertise no tracking penalty while the peer receives no heartbeats, or it could mistake itself for the
         // better node.
         let is_out_of_contact = match self.peer.heartbeats {

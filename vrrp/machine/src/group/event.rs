@@ -166,12 +166,12 @@ pub enum Event {
     /// Another redundancy group of the router has reached this epoch. The role does not change, but the next claim will
     /// be higher, so that epochs order events across all groups.
     OtherGroupsEpoch(Epoch),
-    /// Simulate a node failure for a drill, so that the peer takes over.
+    /// Simulate a node failure for a drill (a failover test), so that the peer takes over.
     PlayDead,
     /// Starts (`true`) or ends fault injection: links reported down meanwhile are down only for a drill, and still
     /// carry packets.
     InjectedFault(bool),
-    /// Request the active role back after a drill.
+    /// Request the active role back after a drill (a failover test).
     Recall,
     /// Release the active role in a switchover.
     Release(SwitchoverReason),

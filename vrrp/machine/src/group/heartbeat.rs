@@ -6,6 +6,7 @@ use types::{Instant, PeerState};
 
 use super::action::Action;
 use super::event::{MemberId, PeerClaim};
+use super::member::LastAdvert;
 use super::peer::HeartbeatStatus;
 use super::{Group, Role};
 use crate::router::RouterEvent;
@@ -19,7 +20,7 @@ impl Group {
         if last.is_some_and(|last| last.boot == claim.boot && last.priority != claim.priority) {
             self.start_settling(now);
         }
-        let was_active = self.peer.claimed_active();
+        let was_active = last.is_some_and(|last| last.state == PeerState::Active);
         self.peer.heartbeats = HeartbeatStatus::Receiving(claim);
         self.record_advert_or_heartbeat();
         if claim.state == PeerState::Active {
@@ -27,18 +28,13 @@ impl Group {
         }
         if !claim.hears_us {
             self.peer.out_of_contact_since.get_or_insert(now);
-        } else if claim.state != PeerState::Active || !matches!(self.role, Role::Active { .. }) {
+        } else if claim.state != PeerState::Active || !self.is_active() {
             self.peer.out_of_contact_since = None;
         }
+        self.highest_epoch = self.highest_epoch.max(claim.epoch);
         match self.role {
-            Role::Initialize => {
-                self.highest_epoch = self.highest_epoch.max(claim.epoch);
-                Vec::new()
-            }
-            Role::Backup(_) => {
-                self.highest_epoch = self.highest_epoch.max(claim.epoch);
-                self.on_heartbeat_as_backup(claim, was_active, now)
-            }
+            Role::Initialize => Vec::new(),
+            Role::Backup(_) => self.on_heartbeat_as_backup(claim, was_active, now),
             Role::Active { epoch } => self.on_heartbeat_as_active(claim, epoch, now),
         }
     }
@@ -50,9 +46,14 @@ impl Group {
         self.peer.heartbeats = HeartbeatStatus::TimedOut(claim);
         self.peer.in_conflict = false;
         self.peer.out_of_contact_since.get_or_insert(now);
-        match self.role {
+        match &mut self.role {
             Role::Initialize => Vec::new(),
-            Role::Backup(_) => self.on_timeout_as_backup(claim, now),
+            Role::Backup(backup) => {
+                if claim.state == PeerState::Active {
+                    backup.record_liveness_loss(now);
+                }
+                self.take_over_if_due(now)
+            }
             Role::Active { .. } => {
                 self.probing.on_heartbeat_timeout();
                 // End a simulated failure, because no peer is left to take over.
@@ -71,10 +72,8 @@ impl Group {
         now: Instant,
     ) -> Vec<Action> {
         let member = self.members.get_mut(usize::from(id.0));
-        let member = member.filter(|it| {
-            it.last_advert
-                .is_none_or(|last| last.at + silence / 2 < now)
-        });
+        let is_old = |last: LastAdvert| last.at + silence / 2 < now;
+        let member = member.filter(|it| it.last_advert.is_none_or(is_old));
         if let (Some(member), Role::Backup(backup)) = (member, &mut self.role) {
             member.probe_hold_until = None;
             member.handle_event(RouterEvent::Expire, now);

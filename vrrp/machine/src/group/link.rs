@@ -78,10 +78,8 @@ impl Group {
     pub(super) fn step_down(&mut self, cause: TransitionCause, now: Instant) -> Vec<Action> {
         let from = self.state_name();
         let mut actions = vec![Action::CloseGate];
-        actions.extend(self.drive_members(RouterEvent::Withdraw, now));
-        self.role = Role::Backup(BackupState::holding_until(now));
-        self.peer.in_conflict = false;
-        actions.push(Action::Heartbeat);
+        let backup = BackupState::holding_until(now);
+        actions.extend(self.become_backup(backup, RouterEvent::Withdraw, now));
         actions.push(self.report_transition(from, cause, now, now));
         actions
     }
@@ -109,7 +107,6 @@ impl Group {
         self.members.iter().any(|member| member.link_up)
     }
 
-    /// Whether advertisements can arrive on any link.
     pub(super) fn has_advertising_link(&self) -> bool {
         self.members.iter().any(|it| it.link_up && it.advertises())
     }

@@ -24,8 +24,7 @@ pub(super) struct Member {
     /// Whether the member was added by a configuration change that the peer may not have applied yet.
     pub(super) is_new: bool,
     pub(super) last_advert: Option<LastAdvert>,
-    /// The time until which the member stays Backup, because a conflict probe is the only evidence that the peer is
-    /// Active.
+    /// Until when the member stays Backup, because a conflict probe is the only evidence that the peer is Active.
     pub(super) probe_hold_until: Option<Instant>,
 }
 
@@ -64,7 +63,7 @@ impl Member {
         !self.router.plan().source.is_unspecified()
     }
 
-    /// Records the time and source of `advert`. The election itself happens in `drive`.
+    /// Records the time and source of `advert`. The election itself happens in `handle_event`.
     pub(super) const fn record_advert(&mut self, advert: Advert, now: Instant) {
         self.last_advert = Some(LastAdvert {
             at: now,

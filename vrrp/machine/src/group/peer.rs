@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use types::{Instant, NodeId, PeerState};
+use types::{Instant, NodeId};
 
 use super::event::PeerClaim;
 use crate::advert::{Advert, Priority};
@@ -93,13 +93,7 @@ impl PeerView {
         }
     }
 
-    /// The peer's node ID, once a heartbeat has been received.
     pub(super) fn node(&self) -> Option<NodeId> {
         self.last_claim().map(|claim| claim.node)
-    }
-
-    pub(super) fn claimed_active(&self) -> bool {
-        self.last_claim()
-            .is_some_and(|claim| claim.state == PeerState::Active)
     }
 }

@@ -61,12 +61,8 @@ impl ProbeSchedule {
     /// Schedules a conflict probe in reply to the other Active node: at once if `is_new`, meaning that it carries new
     /// information, or else after a short interval in case the last probe was lost.
     pub(super) fn schedule_reply(&mut self, is_new: bool, now: Instant) {
-        let at = if is_new {
-            now
-        } else {
-            self.sent_at + CONFLICT_PROBE_INTERVAL
-        };
-        self.next_at = self.next_at.min(at);
+        let repeat_at = self.sent_at + CONFLICT_PROBE_INTERVAL;
+        self.next_at = self.next_at.min(if is_new { now } else { repeat_at });
     }
 }
 
@@ -74,18 +70,14 @@ impl Group {
     /// Whether this node stays Backup only because of the Active node's conflict probes, with no advertisements or
     /// heartbeats arriving.
     pub fn is_held_by_probes(&self, now: Instant) -> bool {
-        let mut holds = self
-            .members
-            .iter()
-            .filter_map(|member| member.probe_hold_until);
+        let mut holds = self.members.iter().filter_map(|it| it.probe_hold_until);
         matches!(self.role, Role::Backup(_)) && holds.any(|until| now < until)
     }
 
     /// When the next conflict probe is due; `None` unless this node is Active and out of contact with its peer.
     pub(super) fn probe_due_at(&self) -> Option<Instant> {
         let (next_at, extra_probe_at) = (self.probing.next_at, self.probing.extra_probe_at);
-        let is_active = matches!(self.role, Role::Active { .. });
-        (is_active && self.is_out_of_contact())
+        (self.is_active() && self.is_out_of_contact())
             .then(|| extra_probe_at.map_or(next_at, |at| at.min(next_at)))
     }
 
@@ -102,8 +94,7 @@ impl Group {
         self.probing.extra_probe_at.take_if(|at| *at <= now);
         let is_advert = |it: &Action| matches!(it, Action::Advertise { .. });
         if !actions.iter().any(is_advert) {
-            let linked = self.members.iter().filter(|member| member.link_up);
-            actions.extend(linked.map(|member| self.advert_action(member.id)));
+            actions.extend(self.linked().map(|id| self.advert_action(id)));
         }
         actions.push(Action::Probe(ConflictProbe {
             epoch: ConflictProbe::truncate_epoch(epoch),

@@ -41,7 +41,7 @@ impl Group {
     /// take over.
     pub(super) fn start_simulated_failure(&mut self, now: Instant) -> Vec<Action> {
         let has_contact = self.peer.has_two_way_heartbeats();
-        let has_role = matches!(self.role, Role::Active { .. });
+        let has_role = self.is_active();
         if has_role && has_contact && self.peer_can_take_over() && !self.is_simulating_failure() {
             self.simulated_failure = Some(SimulatedFailure {
                 started_at: now,
@@ -67,12 +67,8 @@ impl Group {
         if self.peer_is_no_better() {
             return vec![Action::Heartbeat];
         }
-        let down = self.down_interval();
-        let actions = self.hand_over(
-            TransitionCause::Release(SwitchoverReason::Drill),
-            now + down,
-            now,
-        );
+        let cause = TransitionCause::Release(SwitchoverReason::Drill);
+        let actions = self.hand_over(cause, now + self.down_interval(), now);
         if let Role::Backup(backup) = &mut self.role {
             backup.reported_state = PeerState::Released;
         }
@@ -96,7 +92,7 @@ impl Group {
         &mut self,
         mut actions: Vec<Action>,
     ) -> Vec<Action> {
-        if !matches!(self.role, Role::Active { .. }) {
+        if !self.is_active() {
             self.simulated_failure = None;
         }
         if self.is_simulating_failure() {
@@ -111,16 +107,14 @@ impl Group {
         actions
     }
 
-    /// Ends a simulated failure, if any, and reasserts the active role with a heartbeat, advertisements and
-    /// announcements.
+    /// Ends any simulated failure, and reasserts the active role with a heartbeat, advertisements and announcements.
     pub(super) fn end_simulated_failure(&mut self) -> Vec<Action> {
         if self.simulated_failure.take().is_none() {
             return Vec::new();
         }
         let mut actions = vec![Action::Heartbeat];
         // Advertise as well, because the HA links may have failed meanwhile.
-        let linked = self.members.iter().filter(|member| member.link_up);
-        actions.extend(linked.map(|member| self.advert_action(member.id)));
+        actions.extend(self.linked().map(|id| self.advert_action(id)));
         actions.extend(self.announce_all());
         actions
     }
@@ -133,19 +127,12 @@ impl Group {
     ) -> Vec<Action> {
         let from = self.state_name();
         self.simulated_failure = None;
-        self.peer.in_conflict = false;
         let mut actions = vec![Action::Drain];
-        actions.extend(self.drive_members(RouterEvent::Yield, now));
         let backup = BackupState::released(SwitchoverReason::Drill, silence.started_at, now);
-        self.role = Role::Backup(backup);
+        actions.extend(self.become_backup(backup, RouterEvent::Yield, now));
         self.active_last_seen_at = Some(now);
-        actions.push(Action::Heartbeat);
-        actions.push(self.report_transition(
-            from,
-            TransitionCause::Release(SwitchoverReason::Drill),
-            now,
-            now,
-        ));
+        let cause = TransitionCause::Release(SwitchoverReason::Drill);
+        actions.push(self.report_transition(from, cause, now, now));
         actions.extend(self.on_successor_active(now));
         actions
     }

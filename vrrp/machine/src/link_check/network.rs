@@ -66,7 +66,6 @@ pub(super) struct NetworkCheck {
     preferred_host: Option<IpAddr>,
     grace_ticks: u32,
     has_carrier: bool,
-    /// The age of the peer's last hello, in ticks.
     hello_age_ticks: Option<u32>,
     /// The state of host probing; `None` while hellos pass both ways.
     probing: Option<HostProbing>,
@@ -132,14 +131,12 @@ impl NetworkCheck {
 
     /// Advances the network's timers by one tick, and detects isolation. `timeout` is the age in ticks at which the
     /// peer's last hello expires.
-    pub(super) fn tick(&mut self, interface: Giid, seen: TickInputs<'_>, timeout: u32) {
-        self.has_carrier = seen.has_carrier;
+    pub(super) fn tick(&mut self, interface: Giid, inputs: TickInputs<'_>, timeout: u32) {
+        self.has_carrier = inputs.has_carrier;
         self.grace_ticks = self.grace_ticks.saturating_sub(1);
-        self.hello_age_ticks = self
-            .hello_age_ticks
-            .map(|it| it + 1)
-            .filter(|it| *it < timeout);
-        if !seen.has_carrier || (self.hello_age_ticks.is_none() && self.probing.is_none()) {
+        let hello_age = self.hello_age_ticks.map(|it| it + 1);
+        self.hello_age_ticks = hello_age.filter(|it| *it < timeout);
+        if !inputs.has_carrier || (self.hello_age_ticks.is_none() && self.probing.is_none()) {
             self.probing = Some(HostProbing::default());
         }
         let Some(probing) = &mut self.probing else {
@@ -149,7 +146,7 @@ impl NetworkCheck {
         probing.ticks_since_probe = probing.ticks_since_probe.saturating_add(1);
         let aged = probing.last_reply.map(|(host, age)| (host, age + 1));
         probing.last_reply = aged.filter(|(_, age)| *age < REPLY_HOLD_TICKS);
-        let reached = seen.peer_reachable_hosts.unwrap_or_default();
+        let reached = inputs.peer_reachable_hosts.unwrap_or_default();
         let reported = reached.iter().find(|it| it.0 == interface);
         probing.peer_host = reported.map(|&(_, host)| {
             let known = probing.peer_host.filter(|it| it.0 == host);
@@ -163,7 +160,7 @@ impl NetworkCheck {
             self.preferred_host = Some(host);
         }
         // A node without a peer uses every link that has a carrier.
-        probing.is_isolated &= seen.peer_reachable_hosts.is_some();
+        probing.is_isolated &= inputs.peer_reachable_hosts.is_some();
     }
 
     pub(super) const fn receives_peer(&self) -> bool {
@@ -227,15 +224,9 @@ impl NetworkCheck {
     fn candidate_hosts(&self) -> impl Iterator<Item = IpAddr> {
         let hosts = self.hosts.iter().copied();
         let others = hosts.filter(|it| Some(*it) != self.preferred_host);
-        let suggested = self
-            .probing
-            .iter()
-            .flat_map(|it| &it.suggested_hosts)
-            .copied();
-        self.preferred_host
-            .into_iter()
-            .chain(others)
-            .chain(suggested)
+        let suggested = self.probing.iter().flat_map(|it| &it.suggested_hosts);
+        let preferred = self.preferred_host.into_iter();
+        preferred.chain(others).chain(suggested.copied())
     }
 
     /// The next hosts to be probed, for reporting to the peer; empty while a host replies or this node is isolated.

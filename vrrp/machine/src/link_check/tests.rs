@@ -165,7 +165,7 @@ fn a_network_with_hosts_on_both_sides_is_partitioned() {
 }
 
 #[test]
-fn each_node_takes_the_role_once_to_test_a_device_without_known_hosts() {
+fn each_node_is_active_once_to_test_a_device_without_known_hosts() {
     let mut pair = SimulatedPair::new(1, &[]);
     assert_eq!(pair.run_ticks(40, &|_, _, _| false), [Untested; 2]);
     assert_eq!(pair.active, 1);

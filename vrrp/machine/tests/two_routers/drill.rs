@@ -32,7 +32,7 @@ fn injected_link_failure_moves_the_role_without_packet_loss() {
 }
 
 #[test]
-fn recall_applies_only_to_a_role_released_for_a_drill() {
+fn role_is_requested_back_only_if_released_for_a_failover_drill() {
     for (given, reported) in [
         (SwitchoverReason::Drill, SwitchoverReason::Recall),
         (SwitchoverReason::Order, SwitchoverReason::Order),
