@@ -13,7 +13,8 @@ use crate::{Pair, wait};
 /// The cluster generation and quorum state from `show cluster`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ClusterStatus {
-    /// The number of the cluster generation and the name of the node that started it.
+    /// The number of the cluster generation (a new one starts with each forced quorum) and the name of the node that
+    /// started it.
     pub generation: (u64, String),
     /// The quorum state as printed: "settled", "waiting", "frozen", "surviving" or "yielding".
     pub quorum_state: String,
@@ -21,7 +22,7 @@ pub struct ClusterStatus {
     pub reasons: Vec<String>,
     /// The recorded forced quorums.
     pub forced_quorums: Vec<ForcedQuorumRecord>,
-    /// The names of the candidate configurations kept from superseded generations.
+    /// The names of the configurations that were saved as candidates when a forced quorum superseded their commits.
     pub candidates: Vec<String>,
 }
 

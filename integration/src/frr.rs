@@ -50,7 +50,7 @@ impl Frr {
         })
     }
 
-    /// Runs `show RESTART_REASON_TEXT json` in vtysh and returns the JSON array that it prints.
+    /// Runs `show WHAT json` in vtysh and returns the JSON array that it prints.
     pub fn show(&self, what: &str) -> Result<Vec<Value>> {
         let output = self.vtysh(&[&format!("show {what} json")])?;
         serde_json::from_slice(&output).with_context(|| self.daemon.log_tail(5))

@@ -83,8 +83,7 @@ impl Drop for RouteProbe {
 }
 
 impl Pair {
-    /// The route for `address` in a node's FIB, as one `ORIGIN VIA VRRP_STATE_KEY` per next hop. Empty if there is no
-    /// route.
+    /// The route for `address` in a node's FIB, as one `ORIGIN VIA STATE` per next hop. Empty if there is no route.
     pub fn fib_route(&self, side: Side, address: &str) -> Result<String> {
         let reply = self.show(side, &format!("fib lookup {address}"))?;
         let describe = |route: &Value| {

@@ -53,7 +53,7 @@ impl SessionCounts {
         self.tcp_connections.saturating_add(self.background)
     }
 
-    /// Extends `extend_timeout` by the time that a restarted router may need to receive these sessions.
+    /// Extends `time_limit` by the time that a restarted router may need to receive these sessions.
     pub(super) fn extend_timeout(self, time_limit: Duration) -> Duration {
         time_limit + Duration::from_micros(REPLICATION_US_PER_SESSION * u64::from(self.total()))
     }

@@ -47,8 +47,8 @@ pub struct Commit {
     pub outcome: CommitReply,
 }
 
-/// The node incarnation that served a read. A restarted node keeps its log but relearns the commit index from the other
-/// members, so its first reads may be older than those before the restart.
+/// The node incarnation (process run) that served a read. A restarted node keeps its log but relearns the commit index
+/// from the other members, so its first reads may be older than those before the restart.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct ReadSource {
     /// The node's ID.
@@ -64,7 +64,7 @@ pub struct Read {
     pub invoked_at: Timestamp,
     /// When the client received the reply.
     pub replied_at: Timestamp,
-    /// The node incarnation that served the read.
+    /// The node and its incarnation (process run) that served the read.
     pub source: ReadSource,
     /// The version that the node returned.
     pub version: Version,

@@ -64,7 +64,7 @@ impl Detector {
         })
     }
 
-    /// Whether the workload makes requests at `now`.
+    /// Whether the simulated clients make requests at `now`.
     pub(crate) fn is_busy(&mut self, now: Millis) -> bool {
         is_in_recurring_period(
             &mut self.request_burst,

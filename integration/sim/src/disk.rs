@@ -25,11 +25,11 @@ struct DiskContent {
     /// The contents that reads return, including unsynced writes.
     visible: BTreeMap<StoreKey, Vec<u8>>,
     unsynced: VecDeque<Vec<StoreChange>>,
-    /// The incarnation that last opened the store, recorded before any other write.
+    /// The incarnation (process run) that last opened the store, recorded before any other write.
     incarnation: Option<Incarnation>,
     /// The latest backup of the disk.
     backup: Option<DiskBackup>,
-    /// Whether an outdated store was quarantined on this disk.
+    /// Whether an outdated Raft store was quarantined (set aside unused) on this disk.
     has_quarantined_store: bool,
     /// The minimum and maximum duration of a sync.
     sync_latency: (Millis, Millis),
@@ -172,7 +172,7 @@ impl Disk {
         content.incarnation.replace(starting)
     }
 
-    /// Whether an outdated store was quarantined on this disk.
+    /// Whether an outdated Raft store was quarantined (set aside unused) on this disk.
     pub fn has_quarantined_store(&self) -> bool {
         self.0.lock().has_quarantined_store
     }

@@ -43,7 +43,7 @@ const INCARNATION_STEP: u32 = 1_000;
 /// A summary of the hello replies that a starting member receives from the other nodes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StartupReplies {
-    /// The member's newest incarnation that the cluster has committed.
+    /// The member's newest incarnation (process run) that the cluster has committed.
     pub(crate) committed_incarnation: Option<Incarnation>,
     /// Whether no other member replied.
     pub(crate) no_reply: bool,
@@ -169,7 +169,7 @@ impl Member {
         }
     }
 
-    /// Starts a new incarnation from the contents of the disk.
+    /// Starts a new process of the member from the contents of its disk.
     pub(crate) fn start(
         &mut self,
         settings: &MemberSettings,

@@ -22,7 +22,7 @@ use crate::random::Random;
 
 /// Interval between evaluations of the forced-quorum policy.
 const EVALUATION_INTERVAL: Millis = Millis(100);
-/// The tie-breaker address of both nodes.
+/// The address of the tie-breaker: the host that a node must reach to force a quorum.
 const TIE_BREAKER: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1));
 
 /// The simulated state of the LAN and the tie-breakers.
@@ -30,7 +30,7 @@ const TIE_BREAKER: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1));
 pub(crate) struct SiteState {
     /// Whether VRRP advertisements between the nodes are dropped.
     pub(crate) drops_advertisements: bool,
-    /// Nodes that cannot reach any tie-breaker.
+    /// Nodes that cannot reach any tie-breaker (a host that a node must reach to force a quorum).
     pub(crate) without_tie_breaker: BTreeSet<NodeId>,
 }
 

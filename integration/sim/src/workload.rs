@@ -78,7 +78,7 @@ pub struct OpenedSession {
     pub id: SessionId,
     /// The node that opened the session.
     pub node: NodeId,
-    /// The incarnation of the node that opened the session.
+    /// The incarnation (process run) of the node that opened the session.
     pub incarnation: u32,
     /// The latest version of the session that the state group accepted for replication.
     pub version: u32,
@@ -231,7 +231,7 @@ impl Workload {
         let _full = cluster.state.publish(Vec::new(), vec![neighbor]);
     }
 
-    /// Updates or deletes some sessions that `node` opened in this incarnation, and returns them.
+    /// Updates or deletes some sessions that `node` opened since its last start, and returns them.
     pub(crate) fn change_sessions(
         &mut self,
         node: NodeId,

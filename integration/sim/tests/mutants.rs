@@ -11,7 +11,7 @@ use sim::fault::Fault;
 use sim::{Millis, Topology, Trace};
 use types::NodeId;
 
-/// The number of seeds searched per mutant.
+/// The number of seeds searched for one that detects a mutant (a deliberately planted bug).
 const SEEDS_PER_MUTANT: u64 = 500;
 /// The number of seeds run in parallel.
 const THREADS: usize = 2;

@@ -18,7 +18,7 @@ use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(operator_forces_quorum_on_a_frozen_node_and_is_recorded),
-    case!(frozen_node_still_has_nat_ports_for_new_sessions).slow(),
+    case!(node_without_quorum_has_nat_ports_for_new_sessions).slow(),
     case!(node_that_stepped_down_recovers_its_own_config_when_the_winner_dies).slow(),
     case!(both_nodes_report_recovery_steps_after_power_loss_destroys_one_store).slow(),
 ];
@@ -93,7 +93,7 @@ fn operator_forces_quorum_on_a_frozen_node_and_is_recorded(sandbox: &Sandbox) ->
 
 /// Checks that a node without a quorum finds NAT ports for new sessions, although its failed peer held nearly all port
 /// blocks and none can be granted.
-fn frozen_node_still_has_nat_ports_for_new_sessions(sandbox: &Sandbox) -> Result<()> {
+fn node_without_quorum_has_nat_ports_for_new_sessions(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, freeze_mode_options())?;
     let left = active.other();
     open_sessions(&pair, 5_000..60_000)?;
@@ -255,7 +255,8 @@ fn freeze_mode_options() -> PairOptions<'static> {
     }
 }
 
-/// Waits until the node is frozen, then checks that it refuses commits and suggests the unfreeze command.
+/// Waits until the node is frozen (without a quorum, waiting for an operator), then checks that it refuses commits and
+/// suggests the unfreeze command.
 fn expect_frozen(pair: &Pair, side: Side) -> Result<()> {
     pair.wait_for_cluster_status(side, "the freeze and its end", |seen| {
         seen.quorum_state == "frozen" && seen.has_reason("tandem request cluster unfreeze")

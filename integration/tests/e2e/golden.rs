@@ -35,11 +35,11 @@ pub(crate) const CASES: &[Case] = &[
         )
     }),
     Case::new("new_data_of_3e872bf7_opens", |it| {
-        record_and_open(it, FIRST_RELEASE)
+        check_fresh_archive_opens(it, FIRST_RELEASE)
     })
     .slow(),
     Case::new("new_data_of_dae33d6f_opens", |it| {
-        record_and_open(it, SECOND_RELEASE)
+        check_fresh_archive_opens(it, SECOND_RELEASE)
     })
     .slow(),
 ];
@@ -65,7 +65,7 @@ const RETENTION_SETTINGS: &[&str] = &[
 /// Stored metric history: the start, end, sample count and sum of each point, keyed by tier and series.
 type MetricHistory = BTreeMap<String, Vec<(u64, u64, u32, String)>>;
 
-fn record_and_open(sandbox: &Sandbox, release: Release) -> Result<()> {
+fn check_fresh_archive_opens(sandbox: &Sandbox, release: Release) -> Result<()> {
     let archive = release.golden_output_path(DATA_ARCHIVE_NAME, sandbox.directory());
     record_data_archive(sandbox, release, &archive)?;
     check_archive_opens(sandbox, release, &archive)

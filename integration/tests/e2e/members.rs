@@ -16,7 +16,7 @@ use serde_json::Value;
 use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(failed_node_can_be_removed_only_after_the_survivor_is_unfrozen).slow(),
+    case!(failed_node_can_be_removed_only_after_its_peer_forces_quorum).slow(),
     case!(node_is_removed_and_replaced_without_restarting_its_peer).slow(),
     case!(joined_node_with_a_missing_device_still_votes_and_reports_it).slow(),
     case!(active_role_is_recorded_after_its_cluster_generation_is_superseded).slow(),
@@ -31,7 +31,7 @@ const EXIT_NEEDS_FORCE: i32 = 5;
 /// Exit code of a node that was removed from the cluster.
 const EXIT_REMOVED: i32 = 8;
 
-fn failed_node_can_be_removed_only_after_the_survivor_is_unfrozen(sandbox: &Sandbox) -> Result<()> {
+fn failed_node_can_be_removed_only_after_its_peer_forces_quorum(sandbox: &Sandbox) -> Result<()> {
     let mut pair = bootstrap_and_join(sandbox)?;
     let (left, lost) = (Side::A, Side::B);
     let remove = ["cluster", "remove", lost.name()];
@@ -141,8 +141,8 @@ fn joined_node_with_a_missing_device_still_votes_and_reports_it(sandbox: &Sandbo
     pair.check_running()
 }
 
-/// Checks that the active role is recorded again after both nodes are unfrozen during a partition and the active node's
-/// cluster generation is superseded.
+/// Checks that the active role is recorded again after an operator forces a quorum on both nodes during a partition and
+/// the active node's cluster generation is superseded.
 fn active_role_is_recorded_after_its_cluster_generation_is_superseded(
     sandbox: &Sandbox,
 ) -> Result<()> {

@@ -23,7 +23,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(stopping_the_active_node_loses_no_packets)
         .slow()
         .exclusive(),
-    case!(drill_returns_the_active_role_without_loss)
+    case!(switchover_drill_returns_the_active_role_without_loss)
         .slow()
         .exclusive(),
     case!(node_failure_drill_fails_over_without_loss)
@@ -39,7 +39,8 @@ pub(crate) const CASES: &[Case] = &[
     case!(forced_switchover_activates_a_node_with_a_link_down).slow(),
 ];
 
-/// The drill command, with a high loss limit because test traffic is uneven on a busy machine.
+/// The command for a drill (a failover test on live traffic), with a high loss limit because test traffic is uneven on
+/// a busy machine.
 const DRILL_ARGS: [&str; 5] = ["request", "ha", "drill", "--loss-limit", "85"];
 const SWITCHOVER_ARGS: [&str; 3] = ["request", "ha", "switchover"];
 /// Probe losses tolerated on a busy machine. A real outage would lose dozens.
@@ -131,7 +132,7 @@ fn requested_switchover_loses_no_packets(sandbox: &Sandbox) -> Result<()> {
     load.stop_and_verify()
 }
 
-fn drill_returns_the_active_role_without_loss(sandbox: &Sandbox) -> Result<()> {
+fn switchover_drill_returns_the_active_role_without_loss(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load, probe) = start_under_load(sandbox)?;
     let output = pair.run_cli(active, &DRILL_ARGS)?;
     output.expect_success(&format!("node {} is active again", active.name()))?;
@@ -157,7 +158,7 @@ fn node_failure_drill_fails_over_without_loss(sandbox: &Sandbox) -> Result<()> {
     load.stop_and_verify()
 }
 
-/// Waits until `side` has a drill report, and returns the newest.
+/// Waits until `side` has the report of a drill (failover test), and returns the newest.
 fn wait_for_drill_report(pair: &Pair, side: Side) -> Result<Value> {
     wait::until("the report of the drill", || {
         Ok(pair.show(side, "ha history")?.pointer("/drills/0").cloned())
@@ -185,7 +186,8 @@ fn link_failure_drill_fails_over_and_stores_its_report(sandbox: &Sandbox) -> Res
     load.stop_and_verify()
 }
 
-/// Starts a drill, and cuts the standby off from the WAN as soon as it becomes active. Returns the drill's finding.
+/// Starts a drill (failover test), and cuts the standby off from the WAN as soon as it becomes active. Returns the
+/// drill's finding.
 fn run_failing_drill(pair: &Pair, active: Side) -> Result<String> {
     let standby = active.other();
     let dry_run = [&SWITCHOVER_ARGS[..], &["--dry-run"]].concat();

@@ -20,7 +20,7 @@ const ELECTION_DEADLINE: Duration = Duration::from_secs(5);
 /// The times measured after one kill of the leader.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(super) struct KillResult {
-    /// The name of the killed leader.
+    /// The name of the Raft leader that was killed.
     pub(super) killed: &'static str,
     /// Time from the kill until the other node reports that it leads in a new term. Overestimated by at most one poll,
     /// which takes as long as starting the client.

@@ -7,7 +7,7 @@ use super::kill::KillResult;
 use super::{ElectionResults, ElectionsArgs};
 use crate::report::{BenchCase, json_report, median, print_verdicts};
 
-/// The target: every election must take less than this.
+/// The benchmark's target: every Raft leader election must take less than this.
 const ELECTION_TARGET_MS: f64 = 1_000.0;
 
 /// Formats the result of one kill as a progress line.

@@ -86,7 +86,7 @@ impl AdvertMonitor {
     }
 
     /// The milliseconds since `from` during which both routers advertised as active. A router stops counting as active
-    /// after a gap longer than `extend_timeout`.
+    /// after a gap longer than `time_limit`.
     pub(super) fn dual_active_ms_since(&self, from: u64, time_limit: Duration) -> f64 {
         let received = self.received.lock();
         let since: Vec<_> = received
@@ -144,7 +144,7 @@ fn dual_active_ns(adverts: &[&Advert], time_limit: Duration) -> u64 {
     common.sum()
 }
 
-/// The periods in which `side` advertised without a gap longer than `extend_timeout`, each from its first to its last
+/// The periods in which `side` advertised without a gap longer than `time_limit`, each from its first to its last
 /// advertisement.
 fn active_periods(adverts: &[&Advert], side: Side, time_limit: Duration) -> Vec<(u64, u64)> {
     let time_limit = u64::try_from(time_limit.as_nanos()).unwrap_or(u64::MAX);

@@ -155,7 +155,7 @@ impl ScenarioResults {
     }
 }
 
-/// Runs the comparison. Must be called before the process starts any thread.
+/// Runs the failover comparison of Tandem with keepalived. Must be called before the process starts any thread.
 pub fn run(args: &FailoverArgs) -> ExitCode {
     let audience = OutputFormat::from_json_flag(args.json);
     if args.only != Some(Implementation::Ours)

@@ -35,8 +35,8 @@ pub(crate) struct Trial {
     pub(crate) connections: u32,
     /// The number of background sessions that both routers hold.
     pub(crate) background_sessions: u32,
-    /// Whether the tables are large. The router is then halted instead of killed, so that its memory is not freed
-    /// during the measurement.
+    /// Whether the session tables are large. The router is then halted instead of killed, so that its memory is not
+    /// freed during the measurement.
     pub(crate) has_large_tables: bool,
     /// The VRRP advertisement interval.
     pub(crate) advert_interval: Duration,

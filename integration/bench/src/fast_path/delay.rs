@@ -29,9 +29,9 @@ use lab::traffic::{stamped, unix_nanos};
 
 /// The offered load, as a fraction of the node's maximum session setup rate.
 const LOAD_FRACTION: f64 = 0.8;
-/// Number of sessions opened to find the maximum rate, and again at the reduced load.
+/// Number of sessions opened to find the maximum setup rate, and again at the lower rate at which latency is measured.
 const SESSIONS_PER_PHASE: u32 = 200_000;
-/// The number of the first session opened at the reduced load.
+/// The number of the first session that is opened at the fixed rate at which latency is measured.
 const FIRST_PACED_SESSION: u32 = 2 * SESSIONS_PER_PHASE;
 /// One in this many packets is timed. It is prime, so that every position in a batch is sampled.
 const PACKETS_PER_SAMPLE: u16 = 13;

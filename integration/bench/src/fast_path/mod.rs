@@ -58,7 +58,7 @@ const FIRST_PACKET_PPS: f64 = 60_000.0;
 const ESTABLISH_PPS: f64 = 100_000.0;
 /// Number of packets sent after a session's first so that it becomes established, including one spare.
 const ESTABLISH_PACKETS: u32 = 3;
-/// A small number of sessions, used when the generator is measured without a router.
+/// The number of sessions used when the traffic generator is measured without a router.
 const SMALL_SESSION_COUNT: u32 = 128;
 /// How long received frames are verified.
 const VERIFY_TIME: Duration = Duration::from_millis(500);

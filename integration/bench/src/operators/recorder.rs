@@ -36,7 +36,7 @@ pub(crate) struct RequestTimes {
 impl HistoryRecorder {
     /// Records that the node `side` is about to be restarted.
     pub(crate) fn record_restart(&self, side: Side, at: Instant) {
-        self.0.lock().restarts.push((side, to_moment(at)));
+        self.0.lock().restarts.push((side, to_timestamp(at)));
     }
 
     /// Records a read of the running configuration at the node `side`.
@@ -87,8 +87,8 @@ impl HistoryRecorder {
             }
         };
         let commit = Commit {
-            invoked_at: to_moment(span.sent_at),
-            replied_at: to_moment(span.replied_at),
+            invoked_at: to_timestamp(span.sent_at),
+            replied_at: to_timestamp(span.replied_at),
             base_revision,
             digest,
             outcome: answer,
@@ -106,8 +106,8 @@ impl HistoryRecorder {
     ) -> Option<Instant> {
         let records = self.0.lock();
         let acknowledged = records.commits.iter().filter(|(asked, commit)| {
-            let new =
-                commit.invoked_at >= to_moment(died) || commit.replied_at >= to_moment(elected);
+            let new = commit.invoked_at >= to_timestamp(died)
+                || commit.replied_at >= to_timestamp(elected);
             *asked == side && new && matches!(commit.outcome, CommitReply::Committed(_))
         });
         let first = acknowledged.map(|(_, commit)| commit.replied_at).min()?;
@@ -129,8 +129,8 @@ impl HistoryRecorder {
         let commits = records.commits.iter().map(|(_, commit)| commit);
         commits
             .filter(|commit| {
-                commit.replied_at >= to_moment(during.start)
-                    && commit.invoked_at < to_moment(during.end)
+                commit.replied_at >= to_timestamp(during.start)
+                    && commit.invoked_at < to_timestamp(during.end)
             })
             .map(|commit| Duration::from_nanos(commit.replied_at.0 - commit.invoked_at.0))
             .max()
@@ -165,8 +165,8 @@ impl HistoryRecorder {
 }
 
 impl RecordedOperations {
-    /// Assigns `read` to the node incarnation that started last before its reply, since the previous one had been
-    /// killed by then.
+    /// Assigns `read` to the node incarnation (process run) that started last before its reply, since the previous one
+    /// had been killed by then.
     fn with_incarnation(&self, mut read: Read) -> Read {
         let began = |(side, at): &&(Side, Timestamp)| {
             side.member_id() == read.source.node && *at <= read.replied_at
@@ -191,8 +191,8 @@ fn version_of(shown: &RunningConfig) -> Version {
 
 fn read_operation(side: Side, span: RequestTimes, version: Version) -> Read {
     Read {
-        invoked_at: to_moment(span.sent_at),
-        replied_at: to_moment(span.replied_at),
+        invoked_at: to_timestamp(span.sent_at),
+        replied_at: to_timestamp(span.replied_at),
         source: ReadSource {
             node: side.member_id(),
             incarnation: 0,
@@ -201,7 +201,7 @@ fn read_operation(side: Side, span: RequestTimes, version: Version) -> Read {
     }
 }
 
-fn to_moment(at: Instant) -> Timestamp {
+fn to_timestamp(at: Instant) -> Timestamp {
     Timestamp(at.as_nanos())
 }
 

@@ -134,7 +134,7 @@ impl<'a> BenchCluster<'a> {
         Ok(())
     }
 
-    /// Polls until `holds` returns true, and returns the elapsed time. Fails after `extend_timeout`.
+    /// Polls until `holds` returns true, and returns the elapsed time. Fails after `time_limit`.
     pub(super) fn wait_until(
         &mut self,
         what: &str,

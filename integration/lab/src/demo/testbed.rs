@@ -28,7 +28,7 @@ pub struct Testbed {
     pub clock: Clock,
     /// Whether the testbed runs one router with two nodes, or two independent routers.
     pub deployment: Deployment,
-    /// The takeover count in the last epoch that both nodes reported.
+    /// The number of takeovers, as encoded in the last epoch that both nodes reported.
     pub last_takeover_count: u64,
 }
 
@@ -108,8 +108,8 @@ impl Testbed {
         self.wait_until_ready_for(READY_TIMEOUT, progress)
     }
 
-    /// Waits up to `extend_timeout` until one node is active, the other is standby and the cluster tolerates the loss
-    /// of any member. Returns the active side.
+    /// Waits up to `time_limit` until one node is active, the other is standby and the cluster tolerates the loss of
+    /// any member. Returns the active side.
     pub fn wait_until_ready_for(
         &mut self,
         time_limit: Duration,

@@ -233,8 +233,8 @@ fn hub_config(options: SvrOptions) -> String {
     text
 }
 
-/// The configuration lines of the SVR adjacency at configuration path `path`: its vector, BFD timers and waypoint
-/// limit.
+/// The configuration lines of the SVR adjacency at configuration path `path`: its vector (path label), BFD timers and
+/// waypoint limit.
 pub fn adjacency_config(path: &str, vector: &str, SvrOptions { bfd_ms, .. }: SvrOptions) -> String {
     format!(
         "{path} vector {vector}\n{path} bfd desired-tx-interval {bfd_ms}\n{path} bfd required-min-rx-interval {bfd_ms}\n\

@@ -100,7 +100,7 @@ fn send_echo_request(socket: &Socket, header: [u8; 8], timeline: &Timeline) {
     }
 }
 
-/// Waits up to `extend_timeout` for a reply and records it. Returns false if no time is left.
+/// Waits up to `time_limit` for a reply and records it. Returns false if no time is left.
 fn receive_echo_reply(socket: &Socket, time_limit: Duration, timeline: &Timeline) -> bool {
     // The kernel counts in microseconds, and a timeout of zero would block forever.
     if time_limit < MIN_READ_TIMEOUT || socket.set_read_timeout(Some(time_limit)).is_err() {

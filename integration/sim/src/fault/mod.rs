@@ -119,7 +119,7 @@ pub enum SiteFault {
     SplitBrain,
     /// VRRP advertisements between the nodes are dropped.
     DropAdvertisements,
-    /// A node cannot reach any tie-breaker.
+    /// A node cannot reach any tie-breaker (a host that it must reach to force a quorum).
     TieBreakersUnreachable(NodeId),
     /// Clears all site faults: VRRP advertisements are delivered and tie-breakers reply again.
     Repair,

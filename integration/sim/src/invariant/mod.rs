@@ -34,7 +34,7 @@ pub enum Observation<'a> {
     Applied {
         /// The member's ID.
         member: NodeId,
-        /// The member's incarnation.
+        /// The member's incarnation: how often its process has started.
         incarnation: u32,
         /// Whether the member is a node or a witness.
         kind: MemberKind,
@@ -123,7 +123,7 @@ impl From<&ClusterState> for SessionSummary {
 pub struct FinalCluster {
     /// The final state of each member.
     pub members: Vec<FinalMember>,
-    /// All sessions, open or ended, that were opened by a node incarnation that is still running.
+    /// All sessions, open or ended, that were opened by a node process that is still running.
     pub expected_sessions: Vec<OpenedSession>,
 }
 
@@ -132,16 +132,16 @@ pub struct FinalCluster {
 pub struct FinalMember {
     /// The member's ID.
     pub id: NodeId,
-    /// The member's current incarnation.
+    /// The member's current incarnation: how often its process has started.
     pub incarnation: u32,
     /// Whether the member is a node or a witness.
     pub kind: MemberKind,
-    /// The member's view of the cluster generation.
+    /// The member's view of the cluster generation, which changes with each forced quorum.
     pub cluster_generation: ClusterGenerationStatus,
     /// The member's control group state.
     pub control: ControlState,
     /// Quarantined configurations from superseded cluster generations that the member has not yet proposed as
-    /// candidates.
+    /// candidates (saved configurations that an operator may commit).
     pub quarantined_configs: Vec<ConfigRecord>,
     /// The member's replica of the state group's data, including the sessions.
     pub state: ClusterState,

@@ -10,8 +10,8 @@ use types::NodeId;
 
 use super::{Invariant, Observation};
 
-/// Checks that cluster generations never decrease and finally converge. Holds each member's latest and highest
-/// generation.
+/// Checks that cluster generations, which forced quorums start, never decrease and finally converge. Holds each
+/// member's latest and highest generation.
 #[derive(Debug, Default)]
 pub(super) struct OneClusterGeneration {
     latest_by_member: BTreeMap<NodeId, ClusterGeneration>,

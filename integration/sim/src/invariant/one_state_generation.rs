@@ -8,12 +8,13 @@ use raft_state::StateGeneration;
 
 use super::{AppliedState, Invariant, Observation};
 
-/// Checks each state generation against those that the control group has committed.
+/// Checks each state generation (a start of the state group with an empty log) against those that the control group has
+/// committed.
 #[derive(Debug, Default)]
 pub(super) struct OneStateGeneration {
     /// The committed state generations, keyed by cluster generation and state generation number.
     committed: BTreeMap<(u64, u64), StateGeneration>,
-    /// The wire forms of all committed state generations.
+    /// The wire encodings of all committed state generations (restarts of the state group with an empty log).
     committed_wire_values: BTreeSet<u64>,
 }
 

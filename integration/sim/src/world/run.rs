@@ -315,7 +315,7 @@ impl Simulation {
         self.members.iter().filter_map(last_control_log_index).max()
     }
 
-    /// The sessions opened by the current incarnation of a member.
+    /// The sessions opened by a member's current process.
     fn expected_sessions(&self) -> Vec<OpenedSession> {
         let opened = self.workload.opened.iter().copied();
         let is_current = |opened: &OpenedSession| {

@@ -5,7 +5,8 @@ use lab::topology::Side;
 use super::faults::{self, Fault, LinkFault, NodeFault, ProviderFault};
 use super::layout::{HA_DEVICE, LAN_DEVICE, Lan, Layout, WAN_DEVICE};
 
-/// A dependency of a service, besides a running node. No service may depend on the disk, the clock or a quorum.
+/// Something that a network service of the test site needs, besides a running node. No service may depend on the disk,
+/// the clock or a quorum.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Dependency {
     Lan(Lan),

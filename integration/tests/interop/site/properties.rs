@@ -135,7 +135,8 @@ impl PropertyChecker {
         }
     }
 
-    /// Fails if `service`, which has been down for [`MAX_OUTAGE`], should have recovered by now (properties 1 and 3).
+    /// Fails if `service`, which has been down for [`MAX_OUTAGE`], should have recovered by now (properties 1 and 3 of
+    /// the site test).
     fn check_service_recovery(&self, service: &Service, record: &ClientRecord) -> Result<()> {
         let name = &service.name;
         if self
@@ -159,7 +160,7 @@ impl PropertyChecker {
     }
 
     /// Checks that the nodes report the cause, and not `protected`, for a `service` that has been down for
-    /// [`MAX_OUTAGE`] (property 2).
+    /// [`MAX_OUTAGE`] (property 2 of the site test).
     fn check_outage_reported(
         &self,
         model: AvailabilityModel<'_>,

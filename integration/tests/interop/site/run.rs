@@ -228,8 +228,8 @@ impl<'a> SiteRun<'a> {
         Ok(())
     }
 
-    /// Kills the `active` node of a protected pair, and checks that no connection or service is lost (property 3).
-    /// Returns the fault, which is still in effect.
+    /// Kills the `active` node of a protected pair, and checks that no connection or service is lost (property 3 of the
+    /// site test). Returns the fault, which is still in effect.
     fn kill_protected_node(&mut self, active: Side, how: NodeFault) -> Result<Fault> {
         log_event("KILL the active node, which says protected");
         let fault = Fault::Node(active, how);

@@ -36,7 +36,7 @@ struct BurstController<'scope, 'env> {
     network: &'env SingleNodeNetwork,
     clients: &'env ClientMix,
     reconnect_rate: ReconnectRate,
-    /// The clients' thread while they are connected, and the sender whose drop stops it.
+    /// The API clients' thread while they are connected, and the sender whose drop stops it.
     client_thread: Option<(
         ScopedJoinHandle<'scope, Result<ClientStats>>,
         SyncSender<()>,

@@ -46,7 +46,7 @@ pub(super) struct ClientMix {
     pub(super) paused: watch::Sender<bool>,
 }
 
-/// The measurements taken by the clients.
+/// The measurements taken by the benchmark's WebSocket clients.
 #[derive(Default)]
 pub(super) struct ClientStats {
     pub(super) recoveries: u32,

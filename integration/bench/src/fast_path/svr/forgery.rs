@@ -30,11 +30,11 @@ use lab::topology::svr_peers::SVR_KEY_SECRET;
 
 /// Forged requests per second.
 const FLOOD_PPS: f64 = 100_000.0;
-/// Factor by which this measurement is longer than the benchmark's `--seconds`.
+/// Factor by which the measurement of forged requests is longer than the benchmark's `--seconds`.
 const DURATION_FACTOR: u64 = 10;
 /// Interval for checking whether the next batch of forged requests is due.
 const SEND_POLL_INTERVAL: Duration = Duration::from_micros(200);
-/// The device of the link on which no router listens.
+/// The device of a link on which no router listens, to which the flood goes during the baseline measurement.
 const UNUSED_DEVICE: &str = "aside0";
 /// An address on the hub's network that does not belong to the hub.
 const SPOOFED_SOURCE: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 66);

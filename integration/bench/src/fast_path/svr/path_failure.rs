@@ -18,9 +18,9 @@ use lab::topology::svr_peers::SvrOptions;
 const BFD_INTERVAL_MS: u32 = 100;
 /// The outage allowed for an active session, in addition to the BFD detection time.
 const EXTRA_OUTAGE_MS: u32 = 100;
-/// Number of packets after which a new session no longer carries metadata.
+/// Number of packets after which a new session no longer carries SVR metadata.
 const HANDSHAKE_PACKETS: u32 = 100;
-/// Packets per second on a busy path.
+/// Packets per second on the SVR path in the measurement of a path failure under load.
 const BUSY_PATH_PPS: f64 = 200_000.0;
 /// The path failure measurement ends when no session has moved to the other path for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -227,7 +227,7 @@ impl BenchContext<'_> {
 }
 
 impl ProbePlacement {
-    /// The session's description for the report, and the number of packets that it may lose.
+    /// The probe session's description for the report, and the number of packets that it may lose.
     const fn loss_target(self) -> (&'static str, u32) {
         match self {
             Self::OnSurvivingPath => ("a session that was there", 0),
@@ -250,6 +250,7 @@ impl ProbePlacement {
 struct MoveStats {
     sessions_moved: f64,
     duration_s: f64,
-    /// The branch's `modify-queue-depth` just after the first sessions had moved.
+    /// The branch's `modify-queue-depth` metric (sessions waiting to change their path) just after the first sessions
+    /// had moved.
     modify_queue_depth: f64,
 }
