@@ -50,10 +50,8 @@ pub async fn serve(
             }
         };
         if let Some((listener, fallback)) = fallback {
-            tokio::join!(
-                usual,
-                run_grpc_server(listener, &fallback, slot.clone(), shutdown.clone())
-            );
+            let second = run_grpc_server(listener, &fallback, slot.clone(), shutdown.clone());
+            tokio::join!(usual, second);
         } else {
             usual.await;
         }

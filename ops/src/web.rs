@@ -65,10 +65,8 @@ impl WebServerHandle {
     /// invalid or the server is not running.
     pub async fn handle_peer_message(&self, message: Vec<u8>) -> Option<Vec<u8>> {
         let (driver, (answer, answered)) = (self.0.get().driver.clone()?, oneshot::channel());
-        driver
-            .send(DriverMessage::PeerRequest(message, answer))
-            .await
-            .ok()?;
+        let request = DriverMessage::PeerRequest(message, answer);
+        driver.send(request).await.ok()?;
         answered.await.ok()
     }
 
@@ -119,9 +117,8 @@ impl ServerSupervisor {
                 // A panic caused by a client ends only the API sessions, never the node.
                 let serving = Box::pin(self.serve(settings, shutdown.clone()));
                 let served = std::panic::AssertUnwindSafe(serving).catch_unwind().await;
-                error = served
-                    .unwrap_or_else(|_| Err("the server panicked and is restarting".to_owned()))
-                    .err();
+                let panicked = |_| Err("the server panicked and is restarting".to_owned());
+                error = served.unwrap_or_else(panicked).err();
             }
             if let Some(why) = error.as_ref().filter(|_| error != self.web.listen_error()) {
                 tracing::warn!(why, "HTTPS API unavailable");

@@ -54,18 +54,11 @@ pub fn authenticate_local(
 
 /// The caller for an API key, with the permissions that both its scopes and its user's roles allow.
 pub(crate) fn caller_for_key(access: &Access, key: &ApiKey, auth_method: &str) -> Option<Caller> {
-    let of_user = caller_for_user(
-        access.users.iter().find(|user| user.name == key.user)?,
-        auth_method,
-    );
+    let user = access.users.iter().find(|user| user.name == key.user)?;
+    let mut caller = caller_for_user(user, auth_method);
     let scopes = key.scopes.iter().copied();
-    let capabilities = scopes
-        .filter(|scope| of_user.has_capability(*scope))
-        .collect();
-    Some(Caller {
-        capabilities,
-        ..of_user
-    })
+    caller.capabilities = scopes.filter(|it| caller.has_capability(*it)).collect();
+    Some(caller)
 }
 
 /// Checks user passwords on one node, and tracks lockouts after wrong ones.
@@ -107,11 +100,9 @@ impl Authenticator {
         source: LoginSource,
         now: Instant,
     ) -> bool {
-        find_user(access, name).is_some_and(|user| {
-            self.lockouts
-                .remaining_lockout(access, user, source, now)
-                .is_some()
-        })
+        find_user(access, name)
+            .and_then(|user| self.lockouts.remaining_lockout(access, user, source, now))
+            .is_some()
     }
 }
 
@@ -120,25 +111,16 @@ pub(crate) fn find_user<'a>(access: &'a Access, name: &str) -> Option<&'a User> 
 }
 
 pub(crate) fn caller_for_user(user: &User, auth_method: &str) -> Caller {
-    let writing = || {
-        user.roles
-            .iter()
-            .filter(|role| role.capabilities.contains(&Capability::ConfigWrite))
-    };
-    let is_confined = writing().all(|role| !role.resources.is_empty());
+    let can_write = |it: &[Capability]| it.contains(&Capability::ConfigWrite);
+    let writers = || user.roles.iter().filter(|it| can_write(&it.capabilities));
+    let is_confined = writers().all(|role| !role.resources.is_empty());
+    let resources = writers().flat_map(|role| role.resources.iter().cloned());
+    let capabilities = user.roles.iter().flat_map(|role| &role.capabilities);
     Caller {
         name: format!("{} ({auth_method})", user.name),
         via: None,
-        capabilities: user
-            .roles
-            .iter()
-            .flat_map(|role| role.capabilities.iter().copied())
-            .collect(),
-        resources: is_confined.then(|| {
-            writing()
-                .flat_map(|role| role.resources.iter().cloned())
-                .collect()
-        }),
+        capabilities: capabilities.copied().collect(),
+        resources: is_confined.then(|| resources.collect()),
     }
 }
 

@@ -25,7 +25,7 @@ pub struct BearerAuth<'a> {
 }
 
 impl BearerAuth<'_> {
-    /// Issues a login token for `user` that expires at `expires_unix_s`. `nonce` must be random. `None` if the user has
+    /// Issues a login token for `user` that expires at `until_unix_s`. `nonce` must be random. `None` if the user has
     /// no password.
     pub fn issue_login_token(
         &self,
@@ -50,16 +50,12 @@ impl BearerAuth<'_> {
     /// Looks up the current permissions of a client that has authenticated earlier under `id`. The ID is not a secret
     /// and is not a credential by itself.
     pub fn client_by_id(&self, id: &str, unix_s: u64) -> Option<AuthenticatedClient> {
-        let (caller, expires_unix_s) = match self
-            .access
-            .api_keys
-            .iter()
-            .find(|key| api_key_id(key) == id)
-        {
-            Some(key) => (
-                caller_for_key(self.access, key, &format!("key {}", key.name))?,
-                None,
-            ),
+        let mut keys = self.access.api_keys.iter();
+        let (caller, expires_unix_s) = match keys.find(|key| api_key_id(key) == id) {
+            Some(key) => {
+                let method = format!("key {}", key.name);
+                (caller_for_key(self.access, key, &method)?, None)
+            }
             None => self.caller_for_login(id, unix_s)?,
         };
         Some(AuthenticatedClient {
@@ -69,28 +65,22 @@ impl BearerAuth<'_> {
         })
     }
 
-    fn caller_for_login(&self, known: &str, unix_s: u64) -> Option<(Caller, Option<u64>)> {
-        let (claim, _) = known.split_once('/')?;
+    fn caller_for_login(&self, id: &str, unix_s: u64) -> Option<(Caller, Option<u64>)> {
+        let (claim, _) = id.split_once('/')?;
         let (token, user, until) = self.sign_claim(claim)?;
-        (credential_id(claim, &hash_key(&token)) == known
-            && (1..=MAX_LOGIN_TTL_S).contains(&until.saturating_sub(unix_s)))
-        .then(|| (caller_for_user(user, "login"), Some(until)))
+        let is_current = (1..=MAX_LOGIN_TTL_S).contains(&until.saturating_sub(unix_s));
+        (credential_id(claim, &hash_key(&token)) == id && is_current)
+            .then(|| (caller_for_user(user, "login"), Some(until)))
     }
 
-    /// Signs `claim`, and returns the login token, its user and its expiry.
+    /// Signs `claim` (the text `login.USER.EXPIRY.NONCE`), and returns the login token, its user and its expiry.
     fn sign_claim(&self, claim: &str) -> Option<(String, &User, u64)> {
         let ["login", name, until, _nonce] = claim.split('.').collect::<Vec<_>>()[..] else {
             return None;
         };
         let user = find_user(self.access, name)?;
-        let key = hmac::Key::new(
-            hmac::HMAC_SHA256,
-            &[
-                &self.signing_secret,
-                user.password_hash.as_ref()?.0.as_bytes(),
-            ]
-            .concat(),
-        );
+        let hash = user.password_hash.as_ref()?.0.as_bytes();
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &[&self.signing_secret, hash].concat());
         let tag = BASE64URL_NOPAD.encode(hmac::sign(&key, claim.as_bytes()).as_ref());
         Some((format!("{claim}.{tag}"), user, until.parse().ok()?))
     }

@@ -70,7 +70,6 @@ impl Lockouts {
         (count >= access.password_policy.max_failures).then_some(left)
     }
 
-    /// Counts a wrong password.
     pub(crate) fn record_failure(
         &mut self,
         access: &Access,

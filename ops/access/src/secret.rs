@@ -33,9 +33,7 @@ pub(crate) fn verify_password(password: &str, hash: &str) -> bool {
         let is_within_limits = MAX_ARGON2_COST
             .iter()
             .all(|(name, most)| hash.params.get_decimal(*name).is_some_and(|it| it <= *most));
-        is_within_limits
-            && Argon2::default()
-                .verify_password(password.as_bytes(), &hash)
-                .is_ok()
+        let argon2 = Argon2::default();
+        is_within_limits && argon2.verify_password(password.as_bytes(), &hash).is_ok()
     })
 }

@@ -34,9 +34,8 @@ pub fn root_causes(kinds: &[&str]) -> Vec<Option<usize>> {
     let cause = |index: &usize| {
         let kind = kinds.get(*index)?;
         let (_, causes) = POSSIBLE_CAUSES.iter().find(|(it, _)| it == kind)?;
-        causes
-            .iter()
-            .find_map(|cause| kinds.iter().position(|it| it == cause))
+        let position = |cause: &&str| kinds.iter().position(|it| it == cause);
+        causes.iter().find_map(position)
     };
     let root = |index| {
         core::iter::successors(cause(&index), cause)

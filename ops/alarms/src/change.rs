@@ -13,7 +13,7 @@ pub enum StateChange {
         from: String,
         /// The new state: `initialize`, `backup`, `active` or `fault`.
         to: String,
-        /// The epoch that begins or ends, as `count.node`.
+        /// The epoch (one node's period in the active role) that begins or ends, as `count.node`.
         epoch: String,
         /// A human-readable cause of the change.
         cause: String,
@@ -36,7 +36,7 @@ pub enum StateChange {
     },
     /// The overall HA status of the pair changed.
     Verdict {
-        /// The new verdict, as in `show ha`.
+        /// The new overall HA status, as in `show ha`.
         verdict: String,
     },
     /// The leader of a Raft group changed, or the group lost its leader.

@@ -39,10 +39,8 @@ impl AlarmEvaluator {
     /// Creates the alarm evaluator of `node`, and restores the alarms that the node reported before a restart.
     pub fn new(node: &str, view: &JournalView, now: Instant) -> Self {
         let raised = Hysteresis::raised(now);
-        let held = view
-            .alarms
-            .iter()
-            .filter(|(_, it)| it.reporting_nodes.contains(node));
+        let alarms = view.alarms.iter();
+        let held = alarms.filter(|(_, it)| it.reporting_nodes.contains(node));
         let held = held.map(|(key, alarm)| (key.clone(), (raised, alarm.message.clone())));
         Self {
             node: node.to_owned(),
@@ -65,14 +63,9 @@ impl AlarmEvaluator {
                 single_line(&condition.message);
         }
         self.alarm_states.retain(|key, (window, _)| {
-            let reading = present
-                .get(key)
-                .map_or(ThresholdLevel::Low, |it| it.reading);
-            window.update(
-                reading,
-                AlarmDefinition::for_kind(&key.kind).hold_times(),
-                now,
-            );
+            let reading = present.get(key).map(|it| it.reading);
+            let hold_times = AlarmDefinition::for_kind(&key.kind).hold_times();
+            window.update(reading.unwrap_or(ThresholdLevel::Low), hold_times, now);
             window.state() != HysteresisState::Normal
         });
         let is_raised = |window: &Hysteresis| window.raised_for().is_some();
@@ -81,19 +74,15 @@ impl AlarmEvaluator {
             let alarm = view.alarms.get(key);
             let is_held = alarm.is_some_and(|it| it.reporting_nodes.contains(&self.node));
             if is_raised(window) && !is_held {
-                facts.push(EntryPayload::Holds {
-                    key: key.clone(),
-                    message: message.clone(),
-                });
+                let (key, message) = (key.clone(), message.clone());
+                facts.push(EntryPayload::Holds { key, message });
             }
         }
         for (key, alarm) in &view.alarms {
             let is_over = |holder: &&String| {
                 if **holder == self.node {
-                    !self
-                        .alarm_states
-                        .get(key)
-                        .is_some_and(|it| is_raised(&it.0))
+                    let state = self.alarm_states.get(key);
+                    !state.is_some_and(|it| is_raised(&it.0))
                 } else {
                     Some(holder.as_str()) != reachable_peer
                 }

@@ -12,13 +12,13 @@ use types::alarm::Severity;
 
 use crate::StateChange;
 
-/// The writer of journal entries: one incarnation of a node. A node that lost its disk restarts its sequence numbers at
-/// 1, so it needs a new identity.
+/// The writer of journal entries: a node and its copy of the journal. A node that lost its disk restarts its sequence
+/// numbers at 1, so it needs a new identity.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct Author {
     /// The node's name.
     pub node: String,
-    /// A number that is unique to this incarnation of the node.
+    /// A number that distinguishes this author from earlier ones with the same node name, which lost their journal.
     pub life: u64,
 }
 
@@ -54,12 +54,18 @@ impl SequenceParity {
 pub struct Entry {
     /// The entry's Lamport timestamp, which orders the journal.
     pub sequence: u64,
-    /// The node incarnation that wrote the entry.
+    /// The node that wrote the entry.
     pub author: Author,
     /// When the entry was written, by its author's clock, in milliseconds of Unix time.
     pub unix_ms: u64,
     /// The alarm change or event that the entry records.
     pub fact: EntryPayload,
+}
+
+impl Entry {
+    const fn sort_key(&self) -> (u64, &Author) {
+        (self.sequence, &self.author)
+    }
 }
 
 /// Identifies an alarm. Reports with equal keys are merged.
@@ -138,10 +144,8 @@ impl From<EventNote> for EntryPayload {
 
 /// Replaces control characters in `text` with spaces, and truncates it to 600 characters.
 pub(crate) fn single_line(text: &str) -> String {
-    text.chars()
-        .take(600)
-        .map(|it| if it.is_control() { ' ' } else { it })
-        .collect()
+    let printable = |it: char| if it.is_control() { ' ' } else { it };
+    text.chars().take(600).map(printable).collect()
 }
 
 /// The category of an event.
@@ -222,16 +226,12 @@ impl Journal {
         let before = self.entries.len();
         self.entries.extend(entries.into_iter().map(Arc::new));
         if self.entries.len() > before {
-            self.entries.sort_by(|one, other| {
-                (one.sequence, &one.author).cmp(&(other.sequence, &other.author))
-            });
-            self.entries.dedup_by(|one, other| {
-                (one.sequence, &one.author) == (other.sequence, &other.author)
-            });
+            self.entries.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
+            self.entries.dedup_by(|a, b| a.sort_key() == b.sort_key());
         }
-        let is_more = self.entries.len() > before;
+        let has_grown = self.entries.len() > before;
         self.trim();
-        is_more
+        has_grown
     }
 
     /// The version vector to send to another journal, which replies with the missing entries.

@@ -32,7 +32,7 @@ pub struct Event {
     pub sequence: u64,
     /// The node that recorded the event.
     pub node: String,
-    /// The incarnation of the node that recorded the event.
+    /// Distinguishes the recording node from earlier ones of the same name that lost their journal.
     pub incarnation: u64,
     /// When the event was recorded, in milliseconds of Unix time.
     pub unix_ms: u64,

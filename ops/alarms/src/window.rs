@@ -97,21 +97,16 @@ impl Hysteresis {
         (trigger, clear): (Duration, Duration),
         now: Instant,
     ) {
-        let passed = now.saturating_since(core::mem::replace(&mut self.last_reading_at, now));
-        let counted = if passed > MAX_READING_GAP {
-            Duration::ZERO
-        } else {
-            passed
-        };
-        let (turns, window) = match self.raised_at {
+        let gap = now.saturating_since(core::mem::replace(&mut self.last_reading_at, now));
+        let counted = Some(gap).filter(|it| *it <= MAX_READING_GAP);
+        let (is_crossed, window) = match self.raised_at {
             None => (reading == ThresholdLevel::High, trigger),
             Some(_) => (reading == ThresholdLevel::Low, clear),
         };
-        let run = self
-            .running_window
-            .map_or(Duration::ZERO, |(run, _)| run + counted);
-        self.running_window = (turns && run < window).then_some((run, window));
-        if turns && run >= window {
+        let so_far = self.running_window.map(|(run, _)| run);
+        let run = so_far.map_or(Duration::ZERO, |run| run + counted.unwrap_or_default());
+        self.running_window = (is_crossed && run < window).then_some((run, window));
+        if is_crossed && run >= window {
             self.raised_at = self.raised_at.xor(Some(now));
         }
     }

@@ -21,15 +21,14 @@ impl JournalFile {
     /// Loads the journal from the valid lines of the file, which need not exist.
     pub fn open(path: PathBuf) -> (Self, Journal) {
         let bytes = std::fs::read(&path).unwrap_or_default();
-        let line_count = || bytes.split_inclusive(|byte| *byte == b'\n');
+        let lines = || bytes.split_inclusive(|byte| *byte == b'\n');
         let mut journal = Journal::default();
-        journal.merge(line_count().filter_map(|line| serde_json::from_slice::<Entry>(line).ok()));
+        journal.merge(lines().filter_map(|line| serde_json::from_slice::<Entry>(line).ok()));
         let is_whole = bytes.last().is_none_or(|last| *last == b'\n');
-        let line_count = is_whole.then(|| line_count().count());
         let file = Self {
             path,
             written: journal.clone(),
-            line_count,
+            line_count: is_whole.then(|| lines().count()),
         };
         (file, journal)
     }

@@ -100,16 +100,13 @@ impl Segment {
             segment.tiled_layout = Some(TiledLayout::from_file(&segment, &file, length)?);
         }
         while segment.has_frame(segment.frame_times.len(), length) {
+            let index = segment.frame_times.len();
             let mut head = [0; FRAME_HEADER_LEN];
-            file.read_exact_at(&mut head, segment.header_offset(segment.frame_times.len()))?;
+            file.read_exact_at(&mut head, segment.header_offset(index))?;
             let [start @ .., a, b, c, d, _, _, _, _] = head;
             let start = u64::from_le_bytes(start);
             let time = start..start.saturating_add(u32::from_le_bytes([a, b, c, d]).into());
-            let is_whole = || {
-                segment
-                    .read_frame(&file, segment.frame_times.len(), &time)
-                    .is_ok()
-            };
+            let is_whole = || segment.read_frame(&file, index, &time).is_ok();
             if time.is_empty()
                 || time.start < earliest
                 || newest && segment.is_appendable() && !is_whole()
@@ -175,10 +172,8 @@ impl Segment {
     }
 
     pub(crate) fn size_bytes(&self) -> u64 {
-        self.tiled_layout.map_or_else(
-            || self.frame_offset(self.frame_times.len()),
-            TiledLayout::file_len,
-        )
+        let tiled_len = self.tiled_layout.map(TiledLayout::file_len);
+        tiled_len.unwrap_or_else(|| self.frame_offset(self.frame_times.len()))
     }
 
     /// Reads the frames that start within `time`, skipping damaged or missing ones.

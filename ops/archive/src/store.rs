@@ -43,7 +43,7 @@ pub struct FrameBatch {
     pub is_partial: bool,
 }
 
-/// The size and extent of one retention tier.
+/// The size and time span of one retention tier (the metric history at one resolution).
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct TierUsage {
     /// The number of series in the tier's newest frame.
@@ -82,9 +82,8 @@ impl HistoryStore {
         if sample.start < self.segments_of(Tier::Short).end_time() {
             return Err(io::Error::other("the clock is behind the last sample"));
         }
-        self.save_new_series(
-            series.filter(|series| sample.ids.binary_search(&series.id()).is_ok()),
-        )?;
+        let sampled = series.filter(|it| sample.ids.binary_search(&it.id()).is_ok());
+        self.save_new_series(sampled)?;
         self.append(sample, tiers)?;
         for (finer, coarser) in tiers.iter().zip(tiers.iter().skip(1)) {
             while let Some(time) = self
@@ -216,17 +215,13 @@ impl HistoryStore {
 
     /// Saves the names of new series. This must precede any frame that refers to them.
     fn save_new_series<'a>(&mut self, series: impl Iterator<Item = &'a Series>) -> io::Result<()> {
-        let new: Vec<_> = series
-            .filter(|it| !self.series_by_id.contains_key(&it.id()))
-            .collect();
-        if new.is_empty() && (self.series_by_id.is_empty() || self.series_file.exists()) {
+        let known = &self.series_by_id;
+        let new = series.filter(|it| !known.contains_key(&it.id()));
+        let new: Vec<_> = new.collect();
+        if new.is_empty() && (known.is_empty() || self.series_file.exists()) {
             return Ok(());
         }
-        let all: Vec<_> = self
-            .series_by_id
-            .values()
-            .chain(new.iter().copied())
-            .collect();
+        let all: Vec<_> = known.values().chain(new.iter().copied()).collect();
         crate::journal::replace_file(&self.series_file, &serde_json::to_vec(&all)?)?;
         self.series_by_id
             .extend(new.into_iter().map(|it| (it.id(), it.clone())));
@@ -234,9 +229,8 @@ impl HistoryStore {
     }
 
     fn series_id_sum(&self) -> u64 {
-        self.series_by_id
-            .keys()
-            .fold(0, |sum, id| sum.wrapping_add(id.0))
+        let ids = self.series_by_id.keys();
+        ids.fold(0, |sum, id| sum.wrapping_add(id.0))
     }
 
     const fn segments_of(&self, tier: Tier) -> &TierSegments {

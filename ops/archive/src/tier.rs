@@ -40,12 +40,8 @@ impl TierSegments {
         while let Some(path) = paths.next() {
             let is_damaged =
                 |kind| matches!(kind, ErrorKind::InvalidData | ErrorKind::UnexpectedEof);
-            match Segment::open(
-                path.clone(),
-                tier,
-                stored.end_time(),
-                paths.peek().is_none(),
-            ) {
+            let is_newest = paths.peek().is_none();
+            match Segment::open(path.clone(), tier, stored.end_time(), is_newest) {
                 Ok(segment) if !segment.frame_times.is_empty() => stored.push(segment),
                 // Keep the file after an I/O error, because it may be readable at the next start.
                 Err(error) if !is_damaged(error.kind()) => {}
@@ -55,30 +51,25 @@ impl TierSegments {
         stored
     }
 
-    /// The end time of the tier's last frame; 0 if it has none.
+    /// The end of the tier's last frame, in seconds of Unix time; 0 if it has none.
     pub(crate) fn end_time(&self) -> u64 {
         self.frame_times().next_back().map_or(0, |time| time.end)
     }
 
     pub(crate) fn frame_times(&self) -> impl DoubleEndedIterator<Item = &Range<u64>> {
-        self.segments
-            .iter()
-            .flat_map(|segment| &segment.frame_times)
+        self.segments.iter().flat_map(|it| &it.frame_times)
     }
 
     pub(crate) fn frames(&self, time: Range<u64>) -> impl Iterator<Item = Frame> {
-        self.segments
-            .iter()
-            .flat_map(move |segment| segment.frames(time.clone()))
+        let segments = self.segments.iter();
+        segments.flat_map(move |segment| segment.frames(time.clone()))
     }
 
     /// Adds a frame that begins at [`TierSegments::end_time`] or later.
     pub(crate) fn append(&mut self, frame: &Frame, retention: Retention) -> io::Result<()> {
         if let Some(newest) = self.segments.last_mut() {
-            let age = newest
-                .frame_times
-                .first()
-                .map_or(0, |it| frame.start - it.start);
+            let first = newest.frame_times.first();
+            let age = first.map_or(0, |it| frame.start - it.start);
             let is_young = age < retention.duration.as_secs() / SEGMENTS_PER_TIER;
             if is_young && newest.is_appendable() && newest.ids == frame.ids {
                 match newest.append(frame) {
@@ -100,12 +91,7 @@ impl TierSegments {
     /// Deletes the segments that end at or before `time`. Returns whether any was deleted.
     pub(crate) fn delete_until(&mut self, time: u64) -> bool {
         let before = self.segments.len();
-        let is_old = |segment: &Segment| {
-            segment
-                .frame_times
-                .last()
-                .is_none_or(|last| last.end <= time)
-        };
+        let is_old = |it: &Segment| it.frame_times.last().is_none_or(|last| last.end <= time);
         self.segments
             .retain(|segment| !is_old(segment) || segment.delete().is_err());
         self.segments.len() < before

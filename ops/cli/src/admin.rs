@@ -98,9 +98,8 @@ async fn create_admin(args: &AdminArgs) -> Result<CliOutput, Failure> {
     let reply =
         reply.map_err(|it| it.for_mutating_call(&args.socket, "tandem show config history"))?;
     if reply.outcome != "committed" {
-        return Err(Failure::command(
-            "another commit came first, and nothing was changed: run the command again",
-        ));
+        let why = "another commit came first, and nothing was changed: run the command again";
+        return Err(Failure::command(why));
     }
     if args.json {
         let object = serde_json::json!({ "user": args.name, "password": password, "urls": urls, "revision": reply.revision });
@@ -182,9 +181,8 @@ impl AdminSetup {
     fn add_role(&mut self) -> Result<(), Failure> {
         let role = authority_path(&format!("access-management role {ADMIN_ROLE}"))?;
         let granted = self.candidate.values(&role, &CAPABILITY);
-        let is_full = ADMIN_CAPABILITIES
-            .iter()
-            .all(|needed| granted.iter().any(|it| it == needed))
+        let is_granted = |needed: &&str| granted.iter().any(|it| it == needed);
+        let is_full = ADMIN_CAPABILITIES.iter().all(is_granted)
             && self.candidate.keys(&role, &RESOURCE).is_empty();
         if self.candidate.has(&role) && !is_full {
             return Err(Failure::command(format!(

@@ -63,10 +63,9 @@ pub(crate) struct Client<'a> {
 impl<'a> Client<'a> {
     /// Connects to the node at `socket`. If `node` names its peer, the calls are relayed to the peer.
     pub(crate) async fn connect(socket: &'a Path, node: Option<&str>) -> Result<Self, Failure> {
-        let connecting = |cause| Failure::from_connect_error(socket, cause);
-        let stream = with_timeout(socket, QUERY_TIMEOUT, proto::socket_path::connect(socket))
-            .await?
-            .map_err(connecting)?;
+        let stream = proto::socket_path::connect(socket);
+        let stream = with_timeout(socket, QUERY_TIMEOUT, stream).await?;
+        let stream = stream.map_err(|cause| Failure::from_connect_error(socket, cause))?;
         // Connect outside tonic to keep the OS error of a failed connection. The channel uses the stream once and
         // cannot reconnect.
         let mut once = Some(TokioIo::new(stream));
@@ -75,12 +74,8 @@ impl<'a> Client<'a> {
             async move { stream.map_err(io::Error::from) }
         });
         let endpoint = Endpoint::from_static("http://tandem");
-        let channel = with_timeout(
-            socket,
-            QUERY_TIMEOUT,
-            endpoint.connect_with_connector(connector),
-        )
-        .await?;
+        let channel = endpoint.connect_with_connector(connector);
+        let channel = with_timeout(socket, QUERY_TIMEOUT, channel).await?;
         let channel = channel.map_err(|error| Failure::connection_lost(socket, &error))?;
         let metadata = CallMetadata {
             credentials: current_credentials(),
@@ -104,9 +99,8 @@ impl<'a> Client<'a> {
         let pending = Box::pin(self.send_encoded(C::SPEC.path, request.encode_to_vec()));
         let reply = with_timeout(self.socket, timeout, pending).await?;
         let decode = |it| C::Reply::decode(it).map_err(|error| Status::internal(error.to_string()));
-        reply
-            .and_then(decode)
-            .map_err(|status| Failure::from_status(self.socket, &status))
+        let reply = reply.and_then(decode);
+        reply.map_err(|status| Failure::from_status(self.socket, &status))
     }
 
     async fn send_encoded(&self, path: &'static str, request: Vec<u8>) -> Result<Bytes, Status> {
@@ -124,10 +118,9 @@ async fn with_timeout<T>(
     timeout: Duration,
     work: impl Future<Output = T>,
 ) -> Result<T, Failure> {
-    tokio::time::timeout(timeout, work)
-        .await
-        .map_err(|_| Failure::TimedOut {
-            path: socket.to_owned(),
-            waited: timeout,
-        })
+    let result = tokio::time::timeout(timeout, work).await;
+    result.map_err(|_| Failure::TimedOut {
+        path: socket.to_owned(),
+        waited: timeout,
+    })
 }

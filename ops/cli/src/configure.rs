@@ -52,10 +52,8 @@ pub async fn configure(command: &ConfigureCommand) -> Result<CommandResult, Fail
             CliOutput::from_reply(&reply, options.json)?
         }
         ConfigureCommand::Compare { old, new, .. } => {
-            let request = CompareConfigRequest {
-                old: *old,
-                new: *new,
-            };
+            let (old, new) = (*old, *new);
+            let request = CompareConfigRequest { old, new };
             let reply = client.await?.call(request).await?;
             let access = Box::pin(access_difference(&reply, options)).await;
             let page = CliOutput::from_reply(&reply, options.json)?;
@@ -94,9 +92,8 @@ pub(crate) async fn preview_access(
     mut request: PreviewConfigRequest,
     options: &RequestOptions,
 ) -> Result<Vec<String>, Failure> {
-    request.text = request
-        .text
-        .map(|it| config::text_to_store(it, ClusterVersion::NEWEST));
+    let to_store = |it| config::text_to_store(it, ClusterVersion::NEWEST);
+    request.text = request.text.map(to_store);
     let client = Client::from_options(options).await?;
     let reply = client.call(request).await?;
     let error = reply.problems.iter().find(|it| it.severity == "error");
@@ -128,10 +125,8 @@ pub(crate) fn append_access_changes(
 /// Formats the node's commit warnings that are not among the `known` ones from local validation, one per line.
 pub(crate) fn node_only_warnings(reply: &CommitConfigReply, known: &[Problem]) -> String {
     // Compare without source positions: the node's copy of the text has different line numbers.
-    let known = known.iter().cloned();
-    let known: Vec<_> = known
-        .map(|it| Problem { at: None, ..it }.to_string())
-        .collect();
+    let text = |it| Problem { at: None, ..it }.to_string();
+    let known: Vec<_> = known.iter().cloned().map(text).collect();
     let warnings = reply.warnings.iter();
     let warnings = warnings.filter(|it| !known.iter().any(|known| it.ends_with(known)));
     warnings.flat_map(|it| [it, "\n"]).collect()
@@ -221,16 +216,11 @@ pub(crate) fn commit_output(
          is at {}. {stale_hint}",
         reply.base, reply.revision
     );
-    let page = if how.options.json {
-        json_error_page(&what, EXIT_STALE, serde_json::to_value(reply)?)
-    } else {
-        let body = reply.render_body(ViewOptions::ALL_ROWS);
-        CliOutput::stderr(format!("tandem: {what}\n{body}"))
-    };
-    Ok(CommandResult {
-        exit: EXIT_STALE,
-        page,
-    })
+    if how.options.json {
+        return Ok(json_error(&what, EXIT_STALE, serde_json::to_value(reply)?));
+    }
+    let body = reply.render_body(ViewOptions::ALL_ROWS);
+    Ok(CliOutput::stderr(format!("tandem: {what}\n{body}")).with_exit(EXIT_STALE))
 }
 
 /// Formats the validation errors of the configuration called `name`.
@@ -239,32 +229,24 @@ pub(crate) fn validation_failure_output(
     problems: &Problems,
     json: bool,
 ) -> Result<CommandResult, Failure> {
-    let what = format!(
-        "{} is not valid, and nothing was sent: fix the errors and commit again",
-        name.display()
-    );
-    let page = if json {
-        let report = validate::json_report(name, false, problems);
-        json_error_page(&what, EXIT_FAILED, serde_json::to_value(report)?)
-    } else {
-        let report = validate::text_report(name, false, problems);
-        CliOutput::stderr(format!("{report}\ntandem: {what}\n"))
-    };
-    Ok(CommandResult {
-        exit: EXIT_FAILED,
-        page,
-    })
+    let file = name.display();
+    let what =
+        format!("{file} is not valid, and nothing was sent: fix the errors and commit again");
+    if json {
+        let report = serde_json::to_value(validate::json_report(name, false, problems))?;
+        return Ok(json_error(&what, EXIT_FAILED, report));
+    }
+    let report = validate::text_report(name, false, problems);
+    Ok(CliOutput::stderr(format!("{report}\ntandem: {what}\n")).with_exit(EXIT_FAILED))
 }
 
 /// Builds the JSON output of a failure: `object`, with an added `error` field that holds the message and the exit
 /// status.
-fn json_error_page(what: &str, exit: u8, mut object: Value) -> CliOutput {
+fn json_error(what: &str, exit: u8, mut object: Value) -> CommandResult {
     if let Some(fields) = object.as_object_mut() {
         let error = json!({ "what": what, "exit": exit });
         fields.insert("error".to_owned(), error);
     }
-    CliOutput {
-        out: format!("{object}\n"),
-        err: format!("tandem: {what}\n"),
-    }
+    let (out, err) = (format!("{object}\n"), format!("tandem: {what}\n"));
+    CliOutput { out, err }.with_exit(exit)
 }

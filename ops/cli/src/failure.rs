@@ -155,12 +155,6 @@ pub enum Failure {
     Output(#[from] io::Error),
 }
 
-/// Whether `path` exists and is not a socket.
-fn is_non_socket_file(path: &Path) -> bool {
-    let found = path.metadata();
-    found.is_ok_and(|found| !found.file_type().is_socket())
-}
-
 impl Failure {
     pub(crate) fn command(why: impl Display) -> Self {
         Self::CommandFailed(why.to_string())
@@ -179,9 +173,10 @@ impl Failure {
     pub(crate) fn from_connect_error(path: &Path, cause: io::Error) -> Self {
         let path = path.to_owned();
         let kind = cause.kind();
+        let is_other_file = || path.metadata().is_ok_and(|it| !it.file_type().is_socket());
         if kind == io::ErrorKind::NotFound {
             Self::NoSocket { path }
-        } else if kind == io::ErrorKind::ConnectionRefused && is_non_socket_file(&path) {
+        } else if kind == io::ErrorKind::ConnectionRefused && is_other_file() {
             let cause = io::Error::other("not a socket");
             Self::Unreachable { path, cause }
         } else if kind == io::ErrorKind::ConnectionRefused {
@@ -254,10 +249,8 @@ impl Failure {
     }
 
     pub(crate) fn connection_lost(path: &Path, error: &dyn std::error::Error) -> Self {
-        Self::ConnectionLost {
-            path: path.to_owned(),
-            cause: root_cause(error),
-        }
+        let (path, cause) = (path.to_owned(), root_cause(error));
+        Self::ConnectionLost { path, cause }
     }
 
     /// The process's exit status.
@@ -300,11 +293,8 @@ impl Failure {
         eprintln!("tandem: {}", escape_controls(&self.to_string()));
         if json {
             // A write error is ignored: there is nowhere left to report it.
-            let _gone = writeln!(
-                io::stdout(),
-                "{}",
-                escape_controls(&self.to_json().to_string())
-            );
+            let object = self.to_json().to_string();
+            let _gone = writeln!(io::stdout(), "{}", escape_controls(&object));
         }
     }
 

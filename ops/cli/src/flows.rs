@@ -19,9 +19,8 @@ pub async fn run_trace(args: TraceArgs) -> ExitCode {
 /// Runs a flow trace on the node and returns the output. `draft` is the shell's candidate configuration.
 pub async fn trace(args: &TraceArgs, draft: Option<String>) -> Result<CliOutput, Failure> {
     if args.candidate && draft.is_none() {
-        return Err(Failure::command(
-            "only the shell has a candidate; use --config FILE or --edit LINE",
-        ));
+        let why = "only the shell has a candidate; use --config FILE or --edit LINE";
+        return Err(Failure::command(why));
     }
     let port = |it: SocketAddr| Some(it.port()).filter(|port| *port != 0);
     let file = args.config.as_deref().map(read_configuration).transpose()?;
@@ -59,10 +58,7 @@ pub(crate) async fn delete_sessions(args: &DeleteSessionsArgs) -> Result<Command
     let socket = &args.options.socket;
     let client = Client::from_options(&args.options).await?;
     let reply = client.call(request).await;
-    let reply =
-        reply.map_err(|failure| failure.for_mutating_call(socket, "tandem show sessions"))?;
-    Ok(CommandResult {
-        exit: reply.warning.as_ref().map_or(0, |_| EXIT_PARTIAL),
-        page: CliOutput::from_reply(&reply, args.options.json)?,
-    })
+    let reply = reply.map_err(|it| it.for_mutating_call(socket, "tandem show sessions"))?;
+    let exit = reply.warning.as_ref().map_or(0, |_| EXIT_PARTIAL);
+    Ok(CliOutput::from_reply(&reply, args.options.json)?.with_exit(exit))
 }

@@ -1,4 +1,4 @@
-//! `tandem import FORMAT_VERSION FILE`: prints a converted configuration, and notes on standard error.
+//! `tandem import FORMAT FILE`: prints a converted configuration, and notes on standard error.
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -11,6 +11,7 @@ use serde_json::json;
 use crate::failure::Failure;
 use crate::regular_file::read_regular_file;
 use crate::render::escape_controls;
+use crate::show::exit_status;
 
 /// The arguments of `tandem import`.
 #[derive(Args, Clone, Debug)]
@@ -41,7 +42,7 @@ enum ImportFormat {
 
 /// Runs `tandem import`.
 pub fn run_import(args: &ImportArgs) -> ExitCode {
-    convert_and_print(args).map_or_else(|failure| failure.report(args.json), |()| ExitCode::SUCCESS)
+    exit_status(convert_and_print(args), args.json)
 }
 
 fn convert_and_print(args: &ImportArgs) -> Result<(), Failure> {

@@ -12,9 +12,8 @@ pub(crate) fn minimum_length(candidate: &Candidate) -> usize {
     let configured = policy
         .ok()
         .and_then(|it| candidate.values(&it.path, &MIN_PASSWORD_LENGTH).pop());
-    let length = configured
-        .as_deref()
-        .or(MIN_PASSWORD_LENGTH.default_value());
+    let default = MIN_PASSWORD_LENGTH.default_value();
+    let length = configured.as_deref().or(default);
     length.and_then(|it| it.parse().ok()).unwrap_or_default()
 }
 
@@ -26,9 +25,8 @@ pub(crate) fn prompt_new_password(
     let ask = |prompt| ask(prompt).map_err(Failure::command);
     let (password, shortest) = (ask("New password: ")?, minimum_length(candidate));
     if password.chars().count() < shortest {
-        return Err(Failure::command(format!(
-            "the password must have at least {shortest} characters"
-        )));
+        let why = format!("the password must have at least {shortest} characters");
+        return Err(Failure::command(why));
     }
     // Scripts must repeat the password too, so that a command on the next line cannot become the password.
     if ask("Retype password: ")? != password {

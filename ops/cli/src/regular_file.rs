@@ -27,13 +27,9 @@ pub fn configuration_text(file: &Path) -> Result<String, ReadError> {
         Err(ReadError::TooLong { .. }) => return Err(too_long),
         other => return other,
     };
-    let unindented: String = text
-        .lines()
-        .flat_map(|line| [line.trim_start(), "\n"])
-        .collect();
-    Some(unindented)
-        .filter(|it| it.len() <= limit)
-        .ok_or(too_long)
+    let lines = text.lines().flat_map(|line| [line.trim_start(), "\n"]);
+    let text: String = lines.collect();
+    (text.len() <= limit).then_some(text).ok_or(too_long)
 }
 
 fn describe_file_type(kind: FileType) -> &'static str {

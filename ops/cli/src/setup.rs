@@ -14,6 +14,7 @@ use serde_json::json;
 use self::questions::SiteOptions;
 use self::site::IpPair;
 use crate::failure::Failure;
+use crate::show::exit_status;
 
 /// The arguments of `tandem setup`.
 #[derive(Args, Clone, Debug)]
@@ -37,7 +38,7 @@ pub struct SetupArgs {
 
 /// Runs `tandem setup`.
 pub fn run_setup(args: &SetupArgs) -> ExitCode {
-    write_site_config(args).map_or_else(|failure| failure.report(args.json), |()| ExitCode::SUCCESS)
+    exit_status(write_site_config(args), args.json)
 }
 
 fn write_site_config(args: &SetupArgs) -> Result<(), Failure> {
@@ -65,10 +66,8 @@ fn write_site_config(args: &SetupArgs) -> Result<(), Failure> {
         writeln!(io::stdout(), "{object}")?;
     } else if let Some(name) = name {
         let IpPair(a, b) = site.node_addresses;
-        write!(
-            io::stdout(),
-            "Wrote {name}. The nodes use {a} and {b} on the LAN.\n\n{next}"
-        )?;
+        let summary = format!("Wrote {name}. The nodes use {a} and {b} on the LAN.");
+        write!(io::stdout(), "{summary}\n\n{next}")?;
     } else {
         write!(io::stdout(), "{text}")?;
         write!(io::stderr(), "\n{next}")?;

@@ -125,9 +125,8 @@ pub async fn run_shell(args: ShellArgs, lines: Vec<String>) -> ExitCode {
             terminal::run_interactive(&mut shell).await.map(|()| 0)
         } else {
             // Lock standard input for one line at a time, because a command may read a password from it.
-            shell
-                .run_script(std::iter::from_fn(|| io::stdin().lines().next()), args.echo)
-                .await
+            let input = std::iter::from_fn(|| io::stdin().lines().next());
+            shell.run_script(input, args.echo).await
         }
     };
     run.await
@@ -182,17 +181,15 @@ impl Shell {
         };
         match outcome.and_then(|done| line.apply_pipes(done)) {
             Ok(done) => done,
-            Err(LineError::InvalidWord(PathError {
-                token_index,
-                reason,
-            })) => usage_error_at(text, line.column(token_index), &reason),
+            Err(LineError::InvalidWord(error)) => {
+                usage_error_at(text, line.column(error.token_index), &error.reason)
+            }
             Err(LineError::Failure(failure)) => {
                 let mut page = CliOutput::stderr(format!("error: {failure}\n"));
                 if line.wants_json() {
                     page.out = format!("{}\n", failure.to_json());
                 }
-                let exit = failure.exit_status();
-                CommandResult { exit, page }
+                page.with_exit(failure.exit_status())
             }
         }
     }
@@ -217,10 +214,8 @@ impl Shell {
             if done.exit != 0 || self.should_exit {
                 return Ok(done.exit);
             }
-            if let Some(pause) = ShellLine::parse(&line)
-                .unwrap_or_default()
-                .repeat_interval()
-            {
+            let parsed = ShellLine::parse(&line).unwrap_or_default();
+            if let Some(pause) = parsed.repeat_interval() {
                 terminal::repeat_line(self, &line, pause).await?;
             }
         }
@@ -247,8 +242,5 @@ fn usage_error_at(text: &str, column: usize, reason: &str) -> CommandResult {
     } else {
         format!("  {text}\n  {:>1$}\n", "^", column.min(4_096))
     };
-    CommandResult {
-        exit: EXIT_USAGE,
-        page: CliOutput::stderr(format!("{marked}error: {reason}\n")),
-    }
+    CliOutput::stderr(format!("{marked}error: {reason}\n")).with_exit(EXIT_USAGE)
 }

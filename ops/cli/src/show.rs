@@ -31,10 +31,8 @@ pub struct CliOutput {
 
 impl From<String> for CliOutput {
     fn from(out: String) -> Self {
-        Self {
-            out,
-            err: String::new(),
-        }
+        let err = String::new();
+        Self { out, err }
     }
 }
 
@@ -57,6 +55,10 @@ impl CliOutput {
     pub(crate) const fn stderr(err: String) -> Self {
         let out = String::new();
         Self { out, err }
+    }
+
+    pub(crate) const fn with_exit(self, exit: u8) -> CommandResult {
+        CommandResult { exit, page: self }
     }
 
     /// Formats a complete `reply`, as JSON or as text with a heading.
@@ -164,7 +166,7 @@ impl ShowQuery<'_> {
     }
 
     /// Sends `request` to the node, and formats the reply with `view`.
-    async fn show_as<C: Call>(
+    async fn render<C: Call>(
         &self,
         request: C,
         view: fn(&C::Reply, ViewOptions) -> String,

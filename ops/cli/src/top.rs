@@ -79,10 +79,8 @@ struct NodeSample {
 /// Runs `tandem top` and returns the exit status.
 pub async fn run_top(args: TopArgs) -> ExitCode {
     if args.once || args.json || !io::stdout().is_terminal() {
-        let size = terminal::size()
-            .ok()
-            .filter(|_| io::stdout().is_terminal())
-            .unwrap_or((80, 24));
+        let size = terminal::size().ok().filter(|_| io::stdout().is_terminal());
+        let size = size.unwrap_or((80, 24));
         return print_result(top_once(&args, size).await, args.json);
     }
     exit_status(run_interactive(&args).await, false)
@@ -95,10 +93,8 @@ pub async fn top_once(args: &TopArgs, size: (u16, u16)) -> Result<CliOutput, Fai
         return Ok((serde_json::to_string(&first)? + "\n").into());
     }
     tokio::time::sleep(Duration::from_secs(args.interval)).await;
-    Ok(
-        (frame::render_screen(&take_sample(args).await?, Some(&first), size, "").join("\n") + "\n")
-            .into(),
-    )
+    let lines = frame::render_screen(&take_sample(args).await?, Some(&first), size, "");
+    Ok((lines.join("\n") + "\n").into())
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "all other keys are ignored")]
@@ -201,11 +197,8 @@ impl ScreenGuard {
     fn show(lines: &[String]) -> io::Result<()> {
         let mut out = io::BufWriter::new(io::stdout());
         for (row, line) in (0..).zip(lines) {
-            queue!(
-                out,
-                cursor::MoveTo(0, row),
-                terminal::Clear(ClearType::CurrentLine)
-            )?;
+            let clear = terminal::Clear(ClearType::CurrentLine);
+            queue!(out, cursor::MoveTo(0, row), clear)?;
             out.write_all(escape_controls(line).as_bytes())?;
         }
         queue!(out, terminal::Clear(ClearType::FromCursorDown))?;

@@ -53,9 +53,8 @@ pub fn validate(
     review: PolicyReview,
 ) -> Result<ValidationResult, Failure> {
     let file = &args.file;
-    let is_bootstrap = file
-        .extension()
-        .is_some_and(|it| it.eq_ignore_ascii_case("toml"));
+    let extension = file.extension();
+    let is_bootstrap = extension.is_some_and(|it| it.eq_ignore_ascii_case("toml"));
     let (problems, access) = match &args.against {
         None if is_bootstrap => (check_node_toml(file, inspect)?, None),
         Some(_) if is_bootstrap => {
@@ -152,10 +151,8 @@ fn check_against_configuration(bootstrap: &Bootstrap) -> Vec<Problem> {
         Ok((Some(valid), _)) => bootstrap.check_against(&valid),
         Ok((None, problems)) => {
             let next = format!("see them with `tandem validate {}`", file.display());
-            let reason = format!(
-                "it is not valid: {}",
-                pluralize(problems.error_count(), "error")
-            );
+            let errors = pluralize(problems.error_count(), "error");
+            let reason = format!("it is not valid: {errors}");
             vec![problem(Severity::Error, reason, next)]
         }
         // A cluster that has a configuration already does not need the file.
@@ -167,17 +164,11 @@ fn check_against_configuration(bootstrap: &Bootstrap) -> Vec<Problem> {
     }
 }
 
-/// Formats the validation result of `file` as text.
 pub(crate) fn text_report(file: &Path, valid: bool, problems: &Problems) -> String {
-    let counts = [
-        (problems.error_count(), "error"),
-        (problems.warning_count(), "warning"),
-    ];
-    let counts: Vec<_> = counts
-        .into_iter()
-        .filter(|(count, _)| *count > 0)
-        .map(|(count, word)| pluralize(count, word))
-        .collect();
+    let (errors, warnings) = (problems.error_count(), problems.warning_count());
+    let counts = [(errors, "error"), (warnings, "warning")].into_iter();
+    let counts = counts.filter(|(count, _)| *count > 0);
+    let counts: Vec<_> = counts.map(|(count, word)| pluralize(count, word)).collect();
     let verdict = if valid { "is valid" } else { "is not valid" };
     let separator = if counts.is_empty() { "" } else { ": " };
     let counts = counts.join(", ");
@@ -186,17 +177,14 @@ pub(crate) fn text_report(file: &Path, valid: bool, problems: &Problems) -> Stri
     for (number, problem) in (1..).zip(shown) {
         write_problem(&mut text, number, problem);
     }
-    let all = problems.error_count() + problems.warning_count();
-    if let Some(more) = all.checked_sub(MAX_SHOWN_PROBLEMS).filter(|more| *more > 0) {
-        let _infallible = writeln!(
-            text,
-            "\n… and {more} more: fix these first, then validate again"
-        );
+    let more = (errors + warnings).saturating_sub(MAX_SHOWN_PROBLEMS);
+    if more > 0 {
+        let hint = "fix these first, then validate again";
+        let _infallible = writeln!(text, "\n… and {more} more: {hint}");
     }
     text
 }
 
-/// Appends `problem` to `text` as a numbered paragraph.
 fn write_problem(text: &mut String, number: usize, problem: &Problem) {
     let _infallible = write!(text, "\n{number}. {}", severity_name(problem.severity));
     if let Some(at) = problem.at {
@@ -206,11 +194,8 @@ fn write_problem(text: &mut String, number: usize, problem: &Problem) {
     if let Some(value) = &problem.value {
         let _infallible = write!(text, "\n   value:  {value}");
     }
-    let _infallible = writeln!(
-        text,
-        "\n   reason: {}\n   next:   {}",
-        problem.reason, problem.next_step
-    );
+    let (reason, next) = (&problem.reason, &problem.next_step);
+    let _infallible = writeln!(text, "\n   reason: {reason}\n   next:   {next}");
 }
 
 /// Formats `count` with the singular or plural of `word`: `1 error`, `2 errors`.
@@ -253,7 +238,6 @@ struct ProblemEntry<'a> {
     next_step: &'a str,
 }
 
-/// Builds the `--json` report for `file`.
 pub(crate) fn json_report<'a>(file: &Path, valid: bool, problems: &'a Problems) -> JsonReport<'a> {
     let entry = |problem: &'a Problem| ProblemEntry {
         severity: severity_name(problem.severity),

@@ -57,17 +57,14 @@ pub(crate) use system::{
 };
 pub(crate) use utilization::{utilization_detail, utilization_table};
 
-/// Display options for a reply.
 #[derive(Clone, Copy)]
 pub(crate) struct ViewOptions {
-    /// The row limit of each table.
     pub(crate) rows: RowLimit,
     /// Whether to show details that are hidden by default, such as drop reasons with a zero count and VRRP timers.
     pub(crate) detailed: bool,
 }
 
 impl ViewOptions {
-    /// Display options with no row limit and no details.
     pub(crate) const ALL_ROWS: Self = Self {
         rows: RowLimit::All,
         detailed: false,
@@ -76,12 +73,8 @@ impl ViewOptions {
 
 /// The header of a text view: the date, and the replying node as `node.router`.
 pub(crate) fn reply_heading(stamp: ReplyHeader<'_>) -> String {
-    let ReplyHeader {
-        node,
-        router,
-        unix_ms,
-    } = stamp;
-    format!("{}\nAnswered by {node}.{router}\n", format_date(unix_ms))
+    let date = format_date(stamp.unix_ms);
+    format!("{date}\nAnswered by {}.{}\n", stamp.node, stamp.router)
 }
 
 /// An API reply that can be formatted as text.

@@ -27,18 +27,14 @@ impl Connection {
     pub(crate) async fn open(url: &str, tls: &TlsConnector) -> Result<Self, String> {
         let opening = async {
             let uri: Uri = url.parse()?;
-            let host = uri
-                .host()
-                .ok_or("the URL has no host")?
-                .trim_matches(['[', ']']);
+            let host = uri.host().ok_or("the URL has no host")?;
+            let host = host.trim_matches(['[', ']']);
             let stream = TcpStream::connect((host, uri.port_u16().unwrap_or(443))).await?;
             stream.set_nodelay(true)?;
-            let stream = tls
-                .connect(ServerName::try_from(host.to_owned())?, stream)
-                .await?;
-            Ok::<_, Box<dyn std::error::Error + Send + Sync>>(Self(
-                tokio_tungstenite::client_async(url, stream).await?.0,
-            ))
+            let name = ServerName::try_from(host.to_owned())?;
+            let stream = tls.connect(name, stream).await?;
+            let (socket, _) = tokio_tungstenite::client_async(url, stream).await?;
+            Ok::<_, Box<dyn std::error::Error + Send + Sync>>(Self(socket))
         };
         timeout(IO_TIMEOUT, opening)
             .await
@@ -57,18 +53,16 @@ impl Connection {
                 frame
             } else {
                 self.send(&json!({ "type": "ping" })).await?;
-                timeout(IO_TIMEOUT, self.0.next())
-                    .await
-                    .map_err(|_| Disconnected(None))?
+                let frame = timeout(IO_TIMEOUT, self.0.next()).await;
+                frame.map_err(|_| Disconnected(None))?
             };
             match frame {
                 Some(Ok(Message::Text(text))) => {
                     return serde_json::from_str(&text).map_err(|_| Disconnected(None));
                 }
                 Some(Ok(Message::Close(frame))) => {
-                    return Err(Disconnected(
-                        frame.map(|it| (it.code.into(), it.reason.to_string())),
-                    ));
+                    let close = frame.map(|it| (it.code.into(), it.reason.to_string()));
+                    return Err(Disconnected(close));
                 }
                 Some(Ok(
                     Message::Binary(_) | Message::Ping(_) | Message::Pong(_) | Message::Frame(_),

@@ -122,10 +122,8 @@ impl Client {
     }
 
     async fn connect(&mut self) -> Result<(), Ended> {
-        let back_off = self
-            .failures
-            .and_then(|it| it.checked_sub(1))
-            .map(|it| (BACKOFF_RANGE.0 * (1 << it.min(8))).min(BACKOFF_RANGE.1));
+        let retries = self.failures.and_then(|it| it.checked_sub(1));
+        let back_off = retries.map(|it| (BACKOFF_RANGE.0 * (1 << it.min(8))).min(BACKOFF_RANGE.1));
         tokio::time::sleep(back_off.unwrap_or_default().max(self.retry_after)).await;
         let url = self.endpoints.front().cloned().unwrap_or_default();
         let opened = Connection::open(&url, &self.tls).await;
@@ -172,22 +170,16 @@ impl Client {
     /// Makes the endpoint named in a `goaway` notice the next to try. The next known endpoint may be an alias of the
     /// same node.
     fn prefer_goaway_endpoint(&mut self, notice: &Value) {
-        let named = notice
-            .pointer("/recovery_endpoints/0")
-            .and_then(Value::as_str);
+        let named = notice.pointer("/recovery_endpoints/0");
+        let named = named.and_then(Value::as_str);
         let mut others = self.endpoints.iter().skip(1);
-        if let Some(place) = others.position(|it| Some(it.as_str()) == named) {
-            self.endpoints.swap(1, place + 1);
+        if let Some(index) = others.position(|it| Some(it.as_str()) == named) {
+            self.endpoints.swap(1, index + 1);
         }
     }
 
     fn handle_message(&mut self, message: Value) -> Result<Option<News>, Ended> {
-        let text = |name| {
-            message
-                .get(name)
-                .and_then(Value::as_str)
-                .unwrap_or_default()
-        };
+        let text = |name| message.get(name).and_then(Value::as_str).unwrap_or("");
         let number = |name| message.get(name).and_then(Value::as_u64);
         match number("seq_id") {
             Some(seq) if seq <= self.last_seq => return Ok(None),

@@ -100,7 +100,6 @@ impl fmt::Display for Note {
     }
 }
 
-/// Collects notes during a conversion.
 #[derive(Default)]
 pub(crate) struct Report {
     notes: Vec<Note>,
@@ -134,15 +133,12 @@ impl Report {
             let output_line = problem.at.map(|at| at.line);
             let text =
                 output_line.and_then(|it| lines.get(usize::try_from(it).ok()?.checked_sub(1)?));
-            let message = match (
-                text.and_then(|it| it.split_once(config::IMPORT_PLACEHOLDER)),
-                &problem.value,
-            ) {
+            let placeholder = text.and_then(|it| it.split_once(config::IMPORT_PLACEHOLDER));
+            let advice = format!("{}; {}", problem.reason, problem.next_step);
+            let message = match (placeholder, &problem.value) {
                 (Some((_, what)), _) => what.trim_end_matches('"').to_owned(),
-                (None, Some(value)) => {
-                    format!("'{value}': {}; {}", problem.reason, problem.next_step)
-                }
-                (None, None) => format!("{}; {}", problem.reason, problem.next_step),
+                (None, Some(value)) => format!("'{value}': {advice}"),
+                (None, None) => advice,
             };
             let kind = if problem.is_error() {
                 NoteKind::NeedsValue

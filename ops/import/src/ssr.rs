@@ -15,14 +15,13 @@ mod services;
 use config::schema::authority::AUTHORITY;
 
 use crate::report::{Import, ImportError, NoteKind, Report};
+use crate::statement::Statement;
 
 /// Converts the output of SSR's `show config running` to a Tandem configuration.
 pub fn ssr(text: &str) -> Result<Import, ImportError> {
     let mut config = parse::parse(text)?;
-    let mut authority = config
-        .take("authority")
-        .pop()
-        .ok_or(ImportError::Missing("'config authority' statement"))?;
+    let authority = config.take("authority").pop();
+    let mut authority = authority.ok_or(ImportError::Missing("'config authority' statement"))?;
     let mut report = Report::default();
     for statement in &config.body {
         filter::report_unknown(statement, false, &mut report);
@@ -32,9 +31,8 @@ pub fn ssr(text: &str) -> Result<Import, ImportError> {
         let message = "it has no name, and is now called 'imported'";
         report.add_note(NoteKind::Changed, &authority, message);
     }
-    let conductors = authority.take_if("router", |it| {
-        it.args_at("node role").any(|role| role == "conductor")
-    });
+    let is_conductor = |it: &Statement| it.args_at("node role").any(|role| role == "conductor");
+    let conductors = authority.take_if("router", is_conductor);
     report.note_dropped(&conductors, "Tandem needs no conductor");
     let mut policies = route_policy::RoutePolicies::take_from(&mut authority);
     for router in authority.find_all_mut("router") {

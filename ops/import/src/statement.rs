@@ -2,10 +2,10 @@
 
 use std::fmt::Write;
 
+use config::IMPORT_PLACEHOLDER;
+
 /// The deepest block nesting that the import parsers accept. It bounds all recursion over the statement tree.
 pub(crate) const MAX_DEPTH: usize = 32;
-
-use config::IMPORT_PLACEHOLDER;
 
 /// A placeholder value that fails validation until the user replaces it with the value that `what` describes.
 pub(crate) fn placeholder(what: &str) -> String {
@@ -48,10 +48,8 @@ impl Statement {
     }
 
     pub(crate) fn words(&self) -> impl Iterator<Item = &str> {
-        [&self.name]
-            .into_iter()
-            .chain(&self.args)
-            .map(String::as_str)
+        let words = [&self.name].into_iter().chain(&self.args);
+        words.map(String::as_str)
     }
 
     pub(crate) fn child(&self, name: &str) -> Option<&Self> {
@@ -99,16 +97,19 @@ impl Statement {
 
     /// Removes the first child called `name` that has one argument, and returns the argument.
     pub(crate) fn take_value(&mut self, name: &str) -> Option<String> {
-        let index = self
-            .body
-            .iter()
-            .position(|it| it.name == name && it.args.len() == 1 && it.body.is_empty())?;
+        let is_leaf = |it: &Self| it.name == name && it.args.len() == 1 && it.body.is_empty();
+        let index = self.body.iter().position(is_leaf)?;
         self.body.remove(index).args.pop()
     }
 
     /// Sets the leaf `name` to `value`, replacing any existing one.
     pub(crate) fn set(&mut self, name: &str, value: &str) {
         self.take(name);
+        self.add_leaf(name, value);
+    }
+
+    /// Appends the leaf `name`, and keeps any existing ones.
+    pub(crate) fn add_leaf(&mut self, name: &str, value: &str) {
         self.body.push(Self::new(name, &[value]));
     }
 

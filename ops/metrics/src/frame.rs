@@ -15,7 +15,7 @@ use types::retention::{Retention, Tier};
 
 use crate::{Bucket, SeriesId};
 
-/// The encoded buckets of all series, for one interval of one retention tier.
+/// The encoded values of all metric series, for one interval at one resolution (retention tier).
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Frame {
     /// The retention tier, which determines the cell format.
@@ -26,11 +26,11 @@ pub struct Frame {
     pub step: u32,
     /// The IDs of the series in this frame, in ascending order.
     pub ids: Arc<[SeriesId]>,
-    /// One encoded cell for each of `ids`, in the same order.
+    /// The encoded values, one fixed-size cell for each of `ids`, in the same order.
     pub cells: Vec<u8>,
 }
 
-/// The size in bytes of one cell in `tier`.
+/// The size in bytes of one cell (the encoded values of one series for one interval) in the retention `tier`.
 pub const fn cell_bytes(tier: Tier) -> usize {
     match tier {
         Tier::Short => 10,
@@ -85,10 +85,8 @@ impl Frame {
         if tier == Tier::Short {
             // For a gauge, the sample equals `last`, which is stored with more precision.
             let is_last = rest.first_chunk() == Some(&to_f32_bytes(last));
-            return Some(Bucket::from_sample(
-                if is_last { last } else { float(0)? },
-                last,
-            ));
+            let observed = if is_last { last } else { float(0)? };
+            return Some(Bucket::from_sample(observed, last));
         }
         let count = u16::from_le_bytes(*rest.get(12..)?.first_chunk()?).into();
         (count > 0).then_some(Bucket {
@@ -125,8 +123,8 @@ fn encode_cell(cells: &mut Vec<u8>, tier: Tier, bucket: &Bucket) {
 #[derive(Debug, Default)]
 pub struct RollUp {
     merged: BTreeMap<SeriesId, Bucket>,
-    /// The series of the previous frame. Consecutive frames nearly always have the same series, so `row` accumulates
-    /// them by index.
+    /// The series of the previous frame. Consecutive frames nearly always have the same series, so
+    /// `current_buckets` accumulates them by index.
     ids: Arc<[SeriesId]>,
     current_buckets: Vec<Option<Bucket>>,
 }

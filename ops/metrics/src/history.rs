@@ -86,18 +86,15 @@ impl History {
     /// The parts of `time` that no point covers. Gaps of up to `slack` seconds at either end are ignored, because the
     /// newest sample is always pending.
     pub fn gaps(&self, time: Range<u64>, slack: u64) -> Vec<Range<u64>> {
-        let ends = [time.start]
-            .into_iter()
-            .chain(self.0.iter().map(|point| point.time.end));
+        let ends = self.0.iter().map(|point| point.time.end);
+        let ends = [time.start].into_iter().chain(ends);
         let starts = self.0.iter().map(|it| it.time.start).chain([time.end]);
         let is_gap = |gap: &Range<u64>| {
             let is_at_an_end = gap.start == time.start || gap.end == time.end;
             gap.end.saturating_sub(gap.start) > if is_at_an_end { slack } else { 0 }
         };
-        ends.zip(starts)
-            .map(|(end, start)| end..start)
-            .filter(is_gap)
-            .collect()
+        let between = ends.zip(starts).map(|(end, start)| end..start);
+        between.filter(is_gap).collect()
     }
 
     /// Downsamples to at most `max_points` points, each for an equal share of `time`. Preserves the minimum, maximum

@@ -65,8 +65,7 @@ impl WorkBudget {
     }
 
     const fn spend(&mut self, steps: usize, query_len: usize) {
-        self.steps_left = self
-            .steps_left
-            .saturating_sub(steps * (1 + query_len / QUERY_BYTES_PER_EXTRA_STEP));
+        let cost = steps * (1 + query_len / QUERY_BYTES_PER_EXTRA_STEP);
+        self.steps_left = self.steps_left.saturating_sub(cost);
     }
 }

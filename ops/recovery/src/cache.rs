@@ -37,7 +37,7 @@ pub(crate) struct ResendCache {
 }
 
 impl ResendCache {
-    /// Creates an empty cache whose next sequence number is `last + 1`.
+    /// Creates an empty cache whose next sequence number is `last_seq + 1`.
     pub(crate) fn starting_after(last_seq: u64) -> Self {
         Self {
             last_seq,

@@ -145,47 +145,46 @@ impl QueryFieldType {
             let list = value.as_array();
             list.is_some_and(|all| !all.is_empty() && all.iter().all(of))
         };
-        let (is_good, wanted) = match self {
-            Self::Text => (value.is_string(), "a string".to_owned()),
-            Self::Number => (value.is_u64(), "a whole number".to_owned()),
-            Self::Flag => (value.is_boolean(), "true or false".to_owned()),
-            Self::OneOf(words) => (is_among(words, value), words.join(" or ")),
-            Self::Severity => (
+        let (number, labels) = (value.as_u64(), value.as_object());
+        let expect = |is_valid: bool, wanted: &str| (!is_valid).then(|| wanted.to_owned());
+        match self {
+            Self::Text => expect(value.is_string(), "a string"),
+            Self::Number => expect(value.is_u64(), "a whole number"),
+            Self::Flag => expect(value.is_boolean(), "true or false"),
+            Self::OneOf(words) => expect(is_among(words, value), &words.join(" or ")),
+            Self::Severity => expect(
                 parse_severity(value).is_some(),
-                "info, minor, major or critical".to_owned(),
+                "info, minor, major or critical",
             ),
-            Self::Topics => (
+            Self::Topics => expect(
                 is_list(&|it| is_among(EVENT_TOPICS, it)),
-                format!("a list of {}", EVENT_TOPICS.join(", ")),
+                &format!("a list of {}", EVENT_TOPICS.join(", ")),
             ),
-            Self::Metrics => (
+            Self::Metrics => expect(
                 is_list(&|it| it.as_str().and_then(Metric::find).is_some()),
-                "a list of paths from /api/v1/catalog".to_owned(),
+                "a list of paths from /api/v1/catalog",
             ),
-            Self::Labels => (
-                value
-                    .as_object()
-                    .is_some_and(|all| all.values().all(Value::is_string)),
-                "an object of strings".to_owned(),
+            Self::Labels => expect(
+                labels.is_some_and(|all| all.values().all(Value::is_string)),
+                "an object of strings",
             ),
-            Self::Interval => (
-                matches!(value.as_u64(), Some(5 | 10 | 60 | 300)),
-                "5, 10, 60 or 300".to_owned(),
+            Self::Interval => expect(
+                matches!(number, Some(5 | 10 | 60 | 300)),
+                "5, 10, 60 or 300",
             ),
-            Self::BackfillSpan => (
+            Self::BackfillSpan => expect(
                 history::parse_backfill_span(value).is_some(),
-                "a time such as 90s or 15m, and 1h at most".to_owned(),
+                "a time such as 90s or 15m, and 1h at most",
             ),
-            Self::TopCount => (
-                matches!(value.as_u64(), Some(1..=MAX_TOP_SESSIONS)),
-                format!("1 to {MAX_TOP_SESSIONS}"),
+            Self::TopCount => expect(
+                matches!(number, Some(1..=MAX_TOP_SESSIONS)),
+                &format!("1 to {MAX_TOP_SESSIONS}"),
             ),
-            Self::Prefix => (
+            Self::Prefix => expect(
                 parse_prefix(value).is_some(),
-                "a prefix such as 192.0.2.0/24".to_owned(),
+                "a prefix such as 192.0.2.0/24",
             ),
-        };
-        (!is_good).then_some(wanted)
+        }
     }
 }
 
@@ -219,27 +218,19 @@ impl Topic {
                 query.clone()
             }
             Some(_) => {
-                return Err(wrong(format!(
-                    "query must be an object of {MAX_QUERY_BYTES} bytes at most"
-                )));
+                let why = format!("query must be an object of {MAX_QUERY_BYTES} bytes at most");
+                return Err(wrong(why));
             }
         };
+        let fields = channel.query_fields();
         for (name, value) in &query {
-            let Some((_, takes)) = channel
-                .query_fields()
-                .iter()
-                .find(|(known, _)| known == name)
-            else {
-                let known: Vec<_> = channel
-                    .query_fields()
-                    .iter()
-                    .map(|(known, _)| *known)
-                    .collect();
+            let Some((_, field_type)) = fields.iter().find(|(known, _)| known == name) else {
+                let known: Vec<_> = fields.iter().map(|(known, _)| *known).collect();
                 let known = known.join(", ");
                 let why = format!("unknown field {name}; valid fields: {known}");
                 return Err(wrong(why));
             };
-            if let Some(wanted) = takes.type_mismatch(value) {
+            if let Some(wanted) = field_type.type_mismatch(value) {
                 return Err(wrong(format!("{name} must be {wanted}")));
             }
         }
@@ -310,11 +301,10 @@ fn field_matches(name: &str, wanted: &Value, data: &Value) -> bool {
             let id = field("id").as_str().unwrap_or_default();
             listed.any(|path| path == id || id.strip_prefix("/stats/") == Some(path))
         }
-        "filters" => wanted
-            .as_object()
-            .into_iter()
-            .flatten()
-            .all(|(label, value)| field("labels").get(label) == Some(value)),
+        "filters" => {
+            let mut labels = wanted.as_object().into_iter().flatten();
+            labels.all(|(label, value)| field("labels").get(label) == Some(value))
+        }
         _ => data.get(name).is_none_or(|it| it == wanted),
     }
 }

@@ -109,11 +109,8 @@ impl Encoder {
     /// comma.
     pub(crate) fn envelope_prefix(&mut self, seq: Option<u64>) -> String {
         let seq = seq.map_or_else(|| "{".to_owned(), seq_prefix);
-        format!(
-            r#"{seq}"message_id":"{}","timestamp_ms":{},"#,
-            self.uuid(),
-            self.now.unix_ms
-        )
+        let (id, unix_ms) = (self.uuid(), self.now.unix_ms);
+        format!(r#"{seq}"message_id":"{id}","timestamp_ms":{unix_ms},"#)
     }
 }
 

@@ -107,10 +107,8 @@ impl RequestError {
             | Self::Disabled
             | Self::Forgotten => Value::Null,
         };
-        crate::encoder::merge_objects(
-            json!({ "success": false, "error": text, "code": code, "retryable": false }),
-            more,
-        )
+        let common = json!({ "success": false, "error": text, "code": code, "retryable": false });
+        crate::encoder::merge_objects(common, more)
     }
 }
 

@@ -69,7 +69,7 @@ pub enum Role {
 /// Whether the peer node is reachable, which determines how its WebSocket sessions can be recovered here.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum PeerLiveness {
-    /// The peer is reachable, so its sessions are obtained by requesting a handover.
+    /// The peer is reachable, so its WebSocket sessions are obtained by requesting a handover.
     Reachable,
     /// The peer is unreachable or absent, and no quorum has declared it dead, so its sessions are not taken over.
     Unreachable,
@@ -129,7 +129,7 @@ pub enum Action {
     SendPeerRequest(u64, PeerRequest),
     /// Reply to the peer's request with this number.
     SendPeerReply(u64, HubReply),
-    /// Query the metric history for a backfill.
+    /// Query the metric history from before a subscription started (backfill).
     QueryBackfill(BackfillQuery),
     /// Write a recovery attempt to the audit log.
     AuditRecovery(RecoveryAttempt),

@@ -10,16 +10,17 @@ use crate::{Channel, Role};
 
 /// Maximum number of event log entries kept, the same as in the cluster's event journal.
 const MAX_LOG_ENTRIES: usize = 10_000;
-/// Maximum number of other log streams in a bookmark: the current and the previous incarnation of two nodes.
+/// Maximum number of other log streams in a bookmark (a client's resume position): the current and the previous
+/// stream of two nodes.
 const MAX_BOOKMARK_STREAMS: usize = 4;
 /// Maximum length of a log stream's name.
 const MAX_STREAM_NAME_BYTES: usize = 128;
 const OFFSET_JSON_BYTES: usize = 12;
 
-/// A position in the event log. Each node incarnation appends to its own log stream, so no write needs a quorum.
+/// A position in the event log. Each node appends to its own log stream, so no write needs a quorum.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Position {
-    /// The name of the log stream, which identifies the node incarnation that writes it.
+    /// The name of the log stream, which identifies the node that writes it. It changes if the node loses its journal.
     pub epoch: String,
     /// The entry's offset in its log stream. It exceeds every offset, of any stream, that the writer had seen.
     pub offset: u64,
@@ -59,13 +60,11 @@ impl Cursor {
         Self(both.collect())
     }
 
-    /// The bookmark of the last entry read, or `None` if nothing has been read.
+    /// The resume position of the last entry read, or `None` if nothing has been read.
     pub(crate) fn last_bookmark(&self) -> Option<Bookmark> {
         let (epoch, offset) = self.0.iter().max_by_key(|(_, offset)| **offset)?;
-        Some(self.bookmark_at(&Position {
-            epoch: epoch.clone(),
-            offset: *offset,
-        }))
+        let (epoch, offset) = (epoch.clone(), *offset);
+        Some(self.bookmark_at(&Position { epoch, offset }))
     }
 
     /// The cursor's approximate size in a replication batch, in bytes.
@@ -97,9 +96,8 @@ impl Bookmark {
             streams.len() <= MAX_BOOKMARK_STREAMS
                 && streams.keys().all(|it| it.len() <= MAX_STREAM_NAME_BYTES)
         };
-        Self::deserialize(given)
-            .ok()
-            .filter(|it| it.beside.as_ref().is_none_or(is_small))
+        let bookmark = Self::deserialize(given).ok();
+        bookmark.filter(|it| it.beside.as_ref().is_none_or(is_small))
     }
 }
 
@@ -230,12 +228,8 @@ impl Feeds {
     /// they may have ended before the log of the session's previous node started.
     pub(crate) fn has_evicted_unread(&self, cursor: &Cursor) -> bool {
         let mut started = cursor.0.iter().filter(|(_, read)| **read > 0);
-        started.any(|(epoch, read)| {
-            self.evicted_cursor
-                .0
-                .get(epoch)
-                .is_some_and(|gone| read < gone)
-        })
+        let evicted = &self.evicted_cursor.0;
+        started.any(|(epoch, read)| evicted.get(epoch).is_some_and(|gone| read < gone))
     }
 
     /// The number of entries received so far, in units of a tenth of the log's capacity.
@@ -265,11 +259,8 @@ impl Feeds {
     pub(crate) fn resume_cursor(&self, bookmark: &Bookmark) -> (Cursor, bool) {
         let Position { epoch, offset } = &bookmark.position;
         // A bookmark issued by the peer may be ahead of the entries received here.
-        let is_ahead = self
-            .end_cursor
-            .0
-            .get(epoch)
-            .is_some_and(|newest| newest < offset);
+        let newest = self.end_cursor.0.get(epoch);
+        let is_ahead = newest.is_some_and(|newest| newest < offset);
         let offsets = self.stream_offsets.get(epoch);
         let is_kept =
             offsets.is_some_and(|it| it.binary_search_by_key(offset, |kept| kept.0).is_ok());
@@ -281,11 +272,8 @@ impl Feeds {
         let is_whole = beside.is_some_and(|it| it.0.len() < MAX_BOOKMARK_STREAMS);
         read.advance(&bookmark.position);
         // Streams that did not fit in the bookmark had ended before those that did.
-        let unnamed = if is_whole {
-            0
-        } else {
-            read.0.values().copied().min().unwrap_or(0)
-        };
+        let oldest = read.0.values().copied().min();
+        let unnamed = oldest.filter(|_| !is_whole).unwrap_or(0);
         let position =
             |epoch: &String| (epoch.clone(), read.0.get(epoch).copied().unwrap_or(unnamed));
         let cursor = self.end_cursor.0.keys().map(position).chain(read.0.clone());

@@ -57,14 +57,13 @@ impl Topic {
         metric_ids.dedup();
         let filters = self.query.get("filters").and_then(Value::as_object);
         let labels = filters.into_iter().flatten();
+        let labels = labels.filter_map(|(name, it)| Some((name.clone(), text(it)?)));
         let node = self.query.get("node").and_then(text);
         let span = self.backfill_span().unwrap_or_default();
         let wanted = span.as_secs().div_ceil(self.interval_s());
         BackfillQuery {
             metric_ids,
-            labels: labels
-                .filter_map(|(name, it)| Some((name.clone(), text(it)?)))
-                .collect(),
+            labels: labels.collect(),
             node: node.filter(|it| it != "all"),
             span,
             max_points: wanted.min(most),

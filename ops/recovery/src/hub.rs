@@ -70,7 +70,7 @@ pub struct RequiredChannels {
     pub needs_top_sessions: bool,
 }
 
-/// Current statistics of the hub.
+/// Current statistics of the WebSocket server's state machine (the hub).
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct HubStats {
     /// The number of open WebSocket connections.
@@ -98,6 +98,7 @@ impl Hub {
     /// random.
     pub fn new(config: HubConfig, seed: &[u8; 32], now: ClockReading) -> Self {
         let mut encoder = Encoder::new(seed, config.limits.buffers, now);
+        let incarnation = u64::try_from(encoder.next_random() >> 64).unwrap_or_default();
         Self {
             config,
             connections: BTreeMap::new(),
@@ -107,9 +108,7 @@ impl Hub {
             feeds: Feeds::default(),
             backfills: BackfillQueue::default(),
             backlog: BacklogScheduler::default(),
-            replicas: ReplicationState::new(
-                u64::try_from(encoder.next_random() >> 64).unwrap_or_default(),
-            ),
+            replicas: ReplicationState::new(incarnation),
             encoder,
             swept_at: now.at,
             is_shut_down: false,
@@ -156,8 +155,8 @@ impl Hub {
 
     /// The time at which the driver must send the next [`Event::Tick`].
     pub fn next_deadline(&self) -> Option<Instant> {
-        let claims = self.pending_recoveries.values().map(|claim| claim.deadline);
-        claims
+        let recoveries = self.pending_recoveries.values().map(|it| it.deadline);
+        recoveries
             .chain(self.ack_deadline())
             .chain(self.backlog.deadline(self.encoder.now.at))
             .chain([self.swept_at + SWEEP_INTERVAL])
@@ -167,10 +166,7 @@ impl Hub {
     /// The channels whose state the driver must supply with `Event::ChannelState`.
     pub fn required_channels(&self) -> RequiredChannels {
         let mut wanted = RequiredChannels::default();
-        for it in self
-            .session_records()
-            .flat_map(|record| &record.subscriptions)
-        {
+        for it in self.session_records().flat_map(|it| &it.subscriptions) {
             let channel = it.topic.channel;
             if channel.has_snapshot() {
                 let has_table = self.feeds.tables.contains_key(&channel);
@@ -184,9 +180,8 @@ impl Hub {
     /// The IDs of the principals that own a session or replica. The driver reports changes to them with
     /// `Event::PrincipalUpdated`.
     pub fn principal_ids(&self) -> BTreeSet<String> {
-        let principals = self
-            .session_records()
-            .filter_map(|it| it.principal.as_ref());
+        let records = self.session_records();
+        let principals = records.filter_map(|it| it.principal.as_ref());
         let ids: BTreeSet<_> = principals.map(|it| &it.id).collect();
         ids.into_iter().cloned().collect()
     }
@@ -197,6 +192,7 @@ impl Hub {
         let count = |is: fn(&&Session) -> bool| sessions().filter(is).count();
         let is_replicated =
             self.replicas.is_in_sync && self.config.limits.replication != ReplicationMode::Off;
+        let recoverable = count(|it| it.is_recoverable());
         let attached_sessions = count(|it| it.attachment().is_some());
         HubStats {
             connections: self.connections.len(),
@@ -205,11 +201,7 @@ impl Hub {
             pending_recoveries: self.pending_recoveries.len(),
             replicas: self.replicas.records().count(),
             subscriptions: sessions().map(|it| it.record.subscriptions.len()).sum(),
-            unreplicated: if is_replicated {
-                0
-            } else {
-                count(|it| it.is_recoverable())
-            },
+            unreplicated: if is_replicated { 0 } else { recoverable },
             cached_bytes: sessions().map(|it| it.cache.bytes()).sum::<usize>()
                 + self.replicas.cached_bytes(),
             counters: self.encoder.counts,
@@ -331,9 +323,8 @@ impl Hub {
         // Replicate periodically even if a session matches no entries. Otherwise its replica's cursor would fall behind
         // the retained log.
         if self.feeds.log_tenths_received() > before {
-            self.replicas
-                .dirty_sessions
-                .extend(self.sessions.keys().cloned());
+            let ids = self.sessions.keys().cloned();
+            self.replicas.dirty_sessions.extend(ids);
         }
     }
 

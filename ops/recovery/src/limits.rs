@@ -87,9 +87,7 @@ impl Default for Limits {
 impl Limits {
     /// Whether `address` is exempt from the per-address limits.
     pub fn trusts(&self, address: IpAddr) -> bool {
-        self.trusted_prefixes
-            .iter()
-            .any(|prefix| prefix.contains(&address))
+        self.trusted_prefixes.iter().any(|it| it.contains(&address))
     }
 }
 
@@ -131,9 +129,8 @@ impl<const MOST: usize, const SECONDS: u64> SlidingWindow<MOST, SECONDS> {
     }
 
     fn is_idle(&self, now: Instant) -> bool {
-        self.0
-            .back()
-            .is_none_or(|last| *last + Self::WINDOW_LENGTH <= now)
+        let last = self.0.back();
+        last.is_none_or(|last| *last + Self::WINDOW_LENGTH <= now)
     }
 }
 
@@ -155,10 +152,8 @@ impl RecoveryLimiter {
         if now < self.blocked_until {
             return Err(self.blocked_until - now);
         }
-        if let Some(wait) = self
-            .recent_attempts
-            .retry_after_with_limit(limit.into(), now)
-        {
+        let attempts = &self.recent_attempts;
+        if let Some(wait) = attempts.retry_after_with_limit(limit.into(), now) {
             let limit = u32::from(limit.max(1));
             let behind = Duration::from_secs(10) * (self.pending_retries / limit);
             self.pending_retries = (self.pending_retries + 1).min(11 * limit);

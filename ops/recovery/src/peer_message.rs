@@ -8,12 +8,12 @@ use crate::error::RequestError;
 use crate::request::RecoveryParams;
 use crate::session::{SessionId, SessionRecord};
 
-/// A request to the peer's hub.
+/// A request from this node's WebSocket server (hub) to that of the peer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PeerRequest {
-    /// The incarnation of the sending hub. A new incarnation has none of the previous one's sessions.
+    /// The random ID that the sending server chose at its start. A restarted server has none of its earlier sessions.
     pub(crate) life: u64,
-    /// The sending hub's number for this request, which increases within an incarnation.
+    /// The sender's number for this request, which increases until the sender restarts.
     pub(crate) number: u64,
     pub(crate) matter: RequestKind,
 }
@@ -36,7 +36,7 @@ pub(crate) enum RequestKind {
     Farewell,
 }
 
-/// A reply from the peer's hub.
+/// A reply from the peer's WebSocket server (hub).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct HubReply {
     pub(crate) life: u64,
@@ -49,10 +49,10 @@ pub(crate) enum ReplyKind {
     Receipt {
         /// Sessions for which the replying hub needs a full copy.
         lacking: Vec<SessionId>,
-        /// Sessions that the replying hub owns, each with its generation.
+        /// Sessions that the replying hub owns, each with its generation (a count of its moves between nodes).
         taken: Vec<(SessionId, u64)>,
     },
-    /// The claimed session is handed over to the requester.
+    /// The requested WebSocket session is handed over to the requester.
     Granted(Box<SessionUpdate>),
     Refused(RequestError),
     /// According to the replying hub, the requester already owns the session.

@@ -111,9 +111,8 @@ impl Request {
         let text = |name| fields.get(name).and_then(Value::as_str);
         let is_short = |text: &str| text.len() <= MAX_ECHOED_LEN;
         let id = fields.get("id").filter(|id| !id.is_null());
-        self.header.id = id
-            .filter(|id| id.is_number() || id.as_str().is_some_and(is_short))
-            .cloned();
+        let is_valid = |id: &&Value| id.is_number() || id.as_str().is_some_and(is_short);
+        self.header.id = id.filter(is_valid).cloned();
         let kind = text("type").filter(|kind| is_short(kind));
         kind.ok_or_else(|| self.payload_error("type is missing"))?
             .clone_into(&mut self.header.kind);
@@ -151,11 +150,10 @@ impl Request {
 
     fn parse_credential(&mut self, fields: &Map<String, Value>) -> Result<(), RequestError> {
         let text = |name| fields.get(name).and_then(Value::as_str).map(str::to_owned);
-        let credential = text("api_key")
-            .map(Credential::Key)
-            .or_else(|| text("ticket").map(Credential::Ticket));
-        self.credential =
-            Some(credential.ok_or_else(|| self.payload_error("api_key must be a string"))?);
+        let key = text("api_key").map(Credential::Key);
+        let credential = key.or_else(|| text("ticket").map(Credential::Ticket));
+        let missing = || self.payload_error("api_key must be a string");
+        self.credential = Some(credential.ok_or_else(missing)?);
         Ok(())
     }
 

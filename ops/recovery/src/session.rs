@@ -94,17 +94,14 @@ impl SessionRecord {
 
     /// The record's approximate size in a replication batch, in bytes.
     pub(crate) fn replicated_bytes(&self) -> usize {
-        let sizes = self
-            .subscriptions
-            .iter()
-            .map(Subscription::replicated_bytes);
+        let subscriptions = self.subscriptions.iter();
+        let sizes = subscriptions.map(Subscription::replicated_bytes);
         (1 + self.answered.len()) * STORED_RESPONSE_LIMITS.1 + sizes.sum::<usize>()
     }
 
     pub(crate) fn role(&self) -> Role {
-        self.principal
-            .as_ref()
-            .map_or(Role::Anonymous, |it| it.role)
+        let principal = self.principal.as_ref();
+        principal.map_or(Role::Anonymous, |it| it.role)
     }
 }
 
@@ -226,14 +223,11 @@ impl Outbox<'_> {
 
     /// Appends a response that contains a token. Only the current connection receives it; the cache gets a placeholder.
     pub(crate) fn enqueue_secret(&mut self, body: &Value) {
-        let (seq, stamp) = (
-            self.next_seq(),
-            self.encoder.envelope_prefix(Some(self.next_seq())),
-        );
+        let seq = self.next_seq();
+        let stamp = self.encoder.envelope_prefix(Some(seq));
         if let Some(attachment) = &mut self.attachment {
-            attachment
-                .token_responses
-                .push((seq, build_message(&stamp, body).into()));
+            let text = build_message(&stamp, body).into();
+            attachment.token_responses.push((seq, text));
         }
         let placeholder = json!({ "kind": "event", "type": "superseded" });
         self.push(build_message(&stamp, &placeholder), Role::Anonymous);
@@ -347,11 +341,7 @@ impl Session {
             {
                 Err(RequestError::TokenUnknown)
             }
-            AttachmentState::Attached(_) | AttachmentState::Detached { .. }
-                if resumption.may_resync =>
-            {
-                Ok(())
-            }
+            _ if resumption.may_resync => Ok(()),
             AttachmentState::Attached(_) | AttachmentState::Detached { .. } => {
                 check_replay_possible(&self.cache, resumption.last_seq)
             }
@@ -364,10 +354,8 @@ impl Session {
             return;
         };
         let seq = seq.clamp(it.flushed_seq, it.written_seq);
-        let taken = self
-            .cache
-            .messages_after(it.flushed_seq)
-            .zip(it.flushed_seq..seq);
+        let unflushed = self.cache.messages_after(it.flushed_seq);
+        let taken = unflushed.zip(it.flushed_seq..seq);
         it.unflushed_bytes -= taken.map(|(message, _)| message.text.len()).sum::<usize>();
         (it.flushed_seq, it.stalled_since) = (seq, encoder.now.at);
         it.is_lagging &= it.unflushed_bytes >= CAUGHT_UP_BYTES;
@@ -406,11 +394,9 @@ impl Session {
         }
         let due = it.written_seq + 1..=self.writable_seq.min(it.flushed_seq + MAX_IN_FLIGHT);
         for (message, seq) in self.cache.messages_after(it.written_seq).zip(due) {
-            let text = match it
-                .token_responses
-                .extract_if(.., |(at, _)| *at == seq)
-                .next()
-            {
+            let responses = &mut it.token_responses;
+            let secret = responses.extract_if(.., |(at, _)| *at == seq).next();
+            let text = match secret {
                 _ if seq < it.replay_end_seq && !message.has_seq(seq) => {
                     return Err(CloseReason::REPLAY_FAILED);
                 }

@@ -211,9 +211,8 @@ impl Subscription {
         if !self.topic.channel.has_log() {
             return;
         }
-        let mut next = self
-            .next
-            .unwrap_or_else(|| feeds.first_unread_index(&self.cursor));
+        let first_unread = || feeds.first_unread_index(&self.cursor);
+        let mut next = self.next.unwrap_or_else(first_unread);
         if (self.is_broken || next < feeds.oldest_index()) && budget.try_examine(self.weight) {
             self.is_broken = false;
             self.emit_event("log.gap", json!({ "data": {} }), Role::Anonymous, out);
@@ -224,10 +223,8 @@ impl Subscription {
             && budget.try_examine(self.weight)
         {
             next += 1;
-            let kind = entry
-                .event_types
-                .iter()
-                .find(|it| it.0 == self.topic.channel);
+            let mut types = entry.event_types.iter();
+            let kind = types.find(|it| it.0 == self.topic.channel);
             if self.cursor.advance(&entry.position)
                 && let Some((_, kind)) = kind
                 && entry.min_role <= out.role
@@ -258,10 +255,8 @@ impl Subscription {
         let sends_all = mode.is_none_or(|mode| mode == "sample");
         let mut points = Vec::new();
         for (index, (key, last_sent)) in self.series.iter_mut().enumerate() {
-            let now = table
-                .rows
-                .get(key)
-                .map_or(Value::Null, |row| series_value(row));
+            let row = table.rows.get(key);
+            let now = row.map_or(Value::Null, |row| series_value(row));
             if sends_all || now != *last_sent {
                 points.push(json!([index, now]));
                 *last_sent = now;
@@ -280,12 +275,9 @@ impl Subscription {
     }
 
     fn emit_change(&self, change: &RowChange, replaced: u64, out: &mut Outbox<'_>) {
-        let gone = if change.is_removal {
-            json!({ "removed": true })
-        } else {
-            Value::Null
-        };
-        let fields = json!({ "data": merge_objects(change.row.data.clone(), gone) });
+        let gone = change.is_removal.then(|| json!({ "removed": true }));
+        let data = merge_objects(change.row.data.clone(), gone.unwrap_or_default());
+        let fields = json!({ "data": data });
         let fields = merge_objects(fields, conflated_field(replaced));
         self.emit_event(change.event_type, fields, Role::Anonymous, out);
     }

@@ -34,12 +34,12 @@ pub(crate) fn check_requirement(requirement: Requirement, caller: &Caller) -> Re
         Requirement::ConfigWrite => caller.has_capability(Capability::ConfigWrite),
         Requirement::Provisioning => caller.has_capability(Capability::Provisioning),
     };
-    is_met.then_some(()).ok_or_else(|| ApiError::Denied {
-        reason: format!(
-            "{caller} is not authorized: this request requires {}",
-            describe_requirement(requirement)
-        ),
-    })
+    if is_met {
+        return Ok(());
+    }
+    let required = describe_requirement(requirement);
+    let reason = format!("{caller} is not authorized: this request requires {required}");
+    Err(ApiError::Denied { reason })
 }
 
 #[cfg(test)]

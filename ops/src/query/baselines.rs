@@ -12,7 +12,7 @@ use types::stat::{MetricFamily, MetricKind};
 /// full counters again.
 const MAX_OPERATORS: usize = 64;
 
-/// The baselines of all operators. Like the counters, they last until the node restarts. Clones share state.
+/// The counter values at each operator's last `clear stats`. They last until the node restarts. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CounterBaselines(Arc<Mutex<VecDeque<OperatorBaseline>>>);
 

@@ -2,7 +2,7 @@
 
 use proto::ops::DrillRequest;
 
-/// A request for a failover drill.
+/// A request for a drill: a failover test that makes the peer active for a short time.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct DrillParams {
     /// The event to simulate.
@@ -19,7 +19,7 @@ impl DrillParams {
     const DEFAULT_LOSS_PERCENT: u8 = 50;
 }
 
-/// The event that a drill simulates.
+/// The event that a drill (a failover test) simulates.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum DrillKind {
     /// A planned switchover.
@@ -43,9 +43,8 @@ impl TryFrom<DrillRequest> for DrillParams {
             }
             (_, false, Some(_)) => return Err("only a drill of kind 'link' takes an interface"),
         };
-        let limit = request
-            .loss_limit_percent
-            .map_or(Ok(Self::DEFAULT_LOSS_PERCENT), u8::try_from);
+        let limit = request.loss_limit_percent;
+        let limit = limit.map_or(Ok(Self::DEFAULT_LOSS_PERCENT), u8::try_from);
         let limit = limit.ok().filter(|limit| (1..=100).contains(limit));
         Ok(Self {
             kind,

@@ -40,10 +40,8 @@ pub struct NameFilter {
 impl NameFilter {
     /// Creates a filter for at most `wanted` entries (0 means all), optionally only the one called `name`.
     pub fn new(wanted: u32, name: Option<String>) -> Self {
-        Self {
-            limit: row_limit(wanted),
-            name,
-        }
+        let limit = row_limit(wanted);
+        Self { limit, name }
     }
 }
 
@@ -51,10 +49,8 @@ impl TryFrom<&TraceRequest> for TracedFlow {
     type Error = String;
 
     fn try_from(request: &TraceRequest) -> Result<Self, String> {
-        let (src, dst) = (
-            parse_address(&request.source)?,
-            parse_address(&request.destination)?,
-        );
+        let src = parse_address(&request.source)?;
+        let dst = parse_address(&request.destination)?;
         if src.is_ipv4() != dst.is_ipv4() {
             return Err(format!("{src} and {dst} are of different address families"));
         }
@@ -63,11 +59,7 @@ impl TryFrom<&TraceRequest> for TracedFlow {
                 "{dst} is a multicast group; trace evaluates only unicast flows"
             ));
         }
-        let default = if request.port.is_some() {
-            "tcp"
-        } else {
-            "icmp"
-        };
+        let default = request.port.map_or("icmp", |_| "tcp");
         let protocol = request.protocol.as_deref().unwrap_or(default);
         let protocol = match protocol.parse::<Protocol>()? {
             Protocol::ICMP | Protocol::ICMPV6 if dst.is_ipv4() => Protocol::ICMP,
@@ -100,9 +92,8 @@ impl TryFrom<&ShowRecentDropsRequest> for DropFilter {
 
     fn try_from(request: &ShowRecentDropsRequest) -> Result<Self, String> {
         let reason = |text: &str| {
-            let found = DropReason::ALL
-                .iter()
-                .find(|it| it.as_str().eq_ignore_ascii_case(text));
+            let mut reasons = DropReason::ALL.iter();
+            let found = reasons.find(|it| it.as_str().eq_ignore_ascii_case(text));
             found.copied().ok_or_else(|| {
                 format!("unknown drop reason '{text}': see 'tandem show drops --all'")
             })
@@ -117,10 +108,8 @@ impl TryFrom<&ShowRecentDropsRequest> for DropFilter {
 
 /// Converts a request's row limit, where 0 means unlimited. The configuration or the data plane bounds these lists.
 fn row_limit(wanted: u32) -> usize {
-    usize::try_from(wanted)
-        .ok()
-        .filter(|it| *it > 0)
-        .unwrap_or(usize::MAX)
+    let limit = usize::try_from(wanted).ok().filter(|it| *it > 0);
+    limit.unwrap_or(usize::MAX)
 }
 
 fn parse_address(text: &str) -> Result<IpAddr, String> {

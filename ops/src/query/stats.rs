@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use proto::ops::{Stat, StatsReply};
-use types::stat::MetricFamily;
+use types::stat::{Metric, MetricFamily};
 
 /// Why the arguments of `show stats` select no metrics.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
@@ -57,32 +57,27 @@ fn family_of(words: &[String]) -> Option<(MetricFamily, &[String])> {
         let is_match = path.all(|known| rest.next().is_some_and(|word| word == known));
         is_match.then_some((family, rest.as_slice()))
     };
-    MetricFamily::ALL
-        .into_iter()
-        .find_map(match_family)
-        .or_else(|| {
-            let mut candidates = families_with_prefix(&words.join(" "));
-            let only = candidates.next().filter(|_| candidates.next().is_none())?;
-            Some((only, &[][..]))
-        })
+    let exact = MetricFamily::ALL.into_iter().find_map(match_family);
+    exact.or_else(|| {
+        let mut candidates = families_with_prefix(&words.join(" "));
+        let only = candidates.next().filter(|_| candidates.next().is_none())?;
+        Some((only, &[][..]))
+    })
 }
 
 /// The families whose path has `words` as a proper prefix.
 fn families_with_prefix(words: &str) -> impl Iterator<Item = MetricFamily> + use<> {
     let beginning = words.replace(' ', "/") + "/";
-    MetricFamily::ALL
-        .into_iter()
-        .filter(move |it| it.info().path.starts_with(&beginning))
+    let all = MetricFamily::ALL.into_iter();
+    all.filter(move |it| it.info().path.starts_with(&beginning))
 }
 
 /// Lists the family paths that start with `words`, or all paths if none does.
 fn list_family_paths(words: &str) -> String {
-    let candidates: Vec<_> = families_with_prefix(words).collect();
-    let families = if candidates.is_empty() {
-        &MetricFamily::ALL[..]
-    } else {
-        &candidates
-    };
+    let mut families: Vec<_> = families_with_prefix(words).collect();
+    if families.is_empty() {
+        families.extend(MetricFamily::ALL);
+    }
     let paths = families
         .iter()
         .map(|it| format!("'{}'", it.info().path.replace('/', " ")));
@@ -91,10 +86,7 @@ fn list_family_paths(words: &str) -> String {
 
 /// Lists the words that may follow the metric name prefix `metric`: further name parts and labels.
 fn valid_next_words(family: MetricFamily, metric: &str) -> String {
-    let names: Vec<_> = family
-        .metrics()
-        .map(types::stat::Metric::display_name)
-        .collect();
+    let names: Vec<_> = family.metrics().map(Metric::display_name).collect();
     let mut next: Vec<_> = names
         .iter()
         .filter_map(|name| name.strip_prefix(metric)?.split(' ').next())
@@ -131,10 +123,8 @@ impl StatsSelection {
         let mut metric_prefix = String::new();
         while let [word, more @ ..] = rest {
             let longer = format!("{metric_prefix}{word} ");
-            if !family
-                .metrics()
-                .any(|it| (it.display_name() + " ").starts_with(&longer))
-            {
+            let mut names = family.metrics().map(|it| it.display_name() + " ");
+            if !names.any(|name| name.starts_with(&longer)) {
                 break;
             }
             (metric_prefix, rest) = (longer, more);
@@ -150,9 +140,8 @@ impl StatsSelection {
                 known: valid_next_words(family, &metric_prefix),
             })?;
             let [value] = rest else {
-                return Err(StatsSelectionError::MissingLabelValue {
-                    label: label.clone(),
-                });
+                let label = label.clone();
+                return Err(StatsSelectionError::MissingLabelValue { label });
             };
             label_filters.push((index, value.clone()));
         }

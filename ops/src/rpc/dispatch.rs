@@ -18,9 +18,8 @@ use crate::backend::slot::NodeSlot;
 
 /// Handles a gRPC call received on the Unix socket.
 pub(crate) async fn handle_socket_call(slot: NodeSlot, request: Request<Body>) -> Response<Body> {
-    authenticate_and_dispatch(&slot, request)
-        .await
-        .unwrap_or_else(Status::into_http)
+    let response = authenticate_and_dispatch(&slot, request).await;
+    response.unwrap_or_else(Status::into_http)
 }
 
 async fn authenticate_and_dispatch(
@@ -52,10 +51,8 @@ async fn authenticate_and_dispatch(
 fn command_span(request: &Request<Body>) -> tracing::Span {
     // Truncate the method name, which the caller controls.
     let method: String = grpc_method_name(request).chars().take(64).collect();
-    let traceparent = request
-        .headers()
-        .get("traceparent")
-        .and_then(|it| it.to_str().ok());
+    let header = request.headers().get("traceparent");
+    let traceparent = header.and_then(|it| it.to_str().ok());
     TraceContext::from_header(traceparent).create_child_span(|| {
         tracing::info_span!(
             target: SPAN_TARGET,

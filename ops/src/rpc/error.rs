@@ -37,23 +37,23 @@ pub(crate) fn to_grpc_status(error: &ApiError) -> Status {
 }
 
 /// Whether `letter` is a control character (Unicode Cc), or a format character (Cf) that reorders or hides text.
-pub fn is_nonprinting(message: char) -> bool {
-    message.is_control()
-        || matches!(message, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
+pub fn is_nonprinting(letter: char) -> bool {
+    letter.is_control()
+        || matches!(letter, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }
 
 /// Truncates `text` to the length limit and escapes non-printing characters, except line breaks.
 fn sanitize_message(text: &str) -> String {
     let mut readable = String::new();
-    for message in text.chars() {
+    for letter in text.chars() {
         if readable.len() >= MAX_MESSAGE_BYTES {
             readable.push('…');
             break;
         }
-        if is_nonprinting(message) && message != '\n' {
-            readable.extend(message.escape_unicode());
+        if is_nonprinting(letter) && letter != '\n' {
+            readable.extend(letter.escape_unicode());
         } else {
-            readable.push(message);
+            readable.push(letter);
         }
     }
     readable

@@ -36,17 +36,15 @@ pub(super) async fn execute_call(
         slot: slot.clone(),
         audit_details: Arc::default(),
     };
+    let disconnected = "the caller disconnected before the request completed";
     let mut record = AuditRecord {
         call: call.clone(),
         method: endpoint.spec().name,
-        failure: Some(Status::cancelled(
-            "the caller disconnected before the request completed",
-        )),
+        failure: Some(Status::cancelled(disconnected)),
     };
     let mut server = Grpc::new(RawCodec).max_decoding_message_size(MAX_REQUEST_BYTES);
-    let response = server
-        .unary(UnaryCallService { endpoint, call }, request)
-        .await;
+    let service = UnaryCallService { endpoint, call };
+    let response = server.unary(service, request).await;
     record.failure = Status::from_header_map(response.headers());
     Ok(response)
 }

@@ -42,11 +42,10 @@ pub(super) fn message_from_json(
         let field = find_field(&message.descriptor(), name)?;
         let read = match value {
             Value::Null if field.supports_presence() => continue,
-            Value::Array(all) if field.is_list() => all
-                .iter()
-                .map(|it| scalar_from_json(&field, it))
-                .collect::<Option<_>>()
-                .map(Field::List),
+            Value::Array(all) if field.is_list() => {
+                let items = all.iter().map(|it| scalar_from_json(&field, it));
+                items.collect::<Option<_>>().map(Field::List)
+            }
             Value::Null
             | Value::Bool(_)
             | Value::Number(_)
@@ -55,15 +54,12 @@ pub(super) fn message_from_json(
             | Value::Object(_) => scalar_from_json(&field, value).filter(|_| !field.is_list()),
         };
         let wrong = || {
-            format!(
-                "{name} must be {}of type {}",
-                if field.is_list() { "a list " } else { "" },
-                format!("{:?}", field.kind()).to_lowercase()
-            )
+            let list = if field.is_list() { "a list " } else { "" };
+            let kind = format!("{:?}", field.kind()).to_lowercase();
+            format!("{name} must be {list}of type {kind}")
         };
-        message
-            .try_set_field(&field, read.ok_or_else(wrong)?)
-            .map_err(|_| wrong())?;
+        let read = read.ok_or_else(wrong)?;
+        message.try_set_field(&field, read).map_err(|_| wrong())?;
     }
     Ok(message)
 }
@@ -90,18 +86,10 @@ pub(crate) fn add_query_parameter(
 
 fn find_field(descriptor: &MessageDescriptor, name: &str) -> Result<FieldDescriptor, String> {
     descriptor.get_field_by_name(name).ok_or_else(|| {
-        let known: Vec<_> = descriptor
-            .fields()
-            .map(|field| field.name().to_owned())
-            .collect();
-        format!(
-            "unknown field '{name}'; valid fields: {}",
-            if known.is_empty() {
-                "nothing".to_owned()
-            } else {
-                known.join(", ")
-            }
-        )
+        let names: Vec<_> = descriptor.fields().map(|it| it.name().to_owned()).collect();
+        let names = names.join(", ");
+        let known = if names.is_empty() { "nothing" } else { &names };
+        format!("unknown field '{name}'; valid fields: {known}")
     })
 }
 

@@ -15,12 +15,10 @@ use crate::backend::slot::NodeSlot;
 /// The descriptors of all gRPC methods of the operator API.
 static METHODS: LazyLock<Vec<MethodDescriptor>> = LazyLock::new(|| {
     let schema = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap_or_default();
-    let services = schema
-        .services()
-        .filter(|service| service.package_name() == "tandem.ops");
-    services
-        .flat_map(|service| service.methods().collect::<Vec<_>>())
-        .collect()
+    let services = schema.services();
+    let services = services.filter(|it| it.package_name() == "tandem.ops");
+    let methods = services.flat_map(|it| it.methods().collect::<Vec<_>>());
+    methods.collect()
 });
 
 /// The descriptor of the gRPC method `name`.
@@ -48,13 +46,10 @@ pub(crate) async fn call_by_name(
     let request = grpc_request(&path, body)?;
     let reply =
         reply_body(dispatch::authorize_and_route(slot, caller, node, request).await?).await?;
-    let reply = DynamicMessage::decode(
-        call.output(),
-        reply.get(GRPC_PREFIX_BYTES..).unwrap_or_default(),
-    );
-    reply
-        .map(|reply| json::message_to_json(&reply))
-        .map_err(|error| Status::internal(error.to_string()))
+    let encoded = reply.get(GRPC_PREFIX_BYTES..).unwrap_or_default();
+    let reply = DynamicMessage::decode(call.output(), encoded);
+    let reply = reply.map_err(|error| Status::internal(error.to_string()))?;
+    Ok(json::message_to_json(&reply))
 }
 
 #[cfg(test)]

@@ -86,6 +86,7 @@ pub enum ServeError {
 impl ServeError {
     /// Whether the socket's disk is full, read-only or failing.
     pub(super) fn is_disk_fault(&self) -> bool {
+        use io::ErrorKind::{QuotaExceeded, ReadOnlyFilesystem, StorageFull};
         /// The errno of an I/O error, for which `io::ErrorKind` has no variant.
         const EIO: i32 = 5;
         let (Self::ProbeFailed { cause, .. }
@@ -97,9 +98,7 @@ impl ServeError {
         cause.raw_os_error() == Some(EIO)
             || matches!(
                 cause.kind(),
-                io::ErrorKind::ReadOnlyFilesystem
-                    | io::ErrorKind::StorageFull
-                    | io::ErrorKind::QuotaExceeded
+                ReadOnlyFilesystem | StorageFull | QuotaExceeded
             )
     }
 }
@@ -144,10 +143,8 @@ fn create_parent_directory(path: &Path) -> Result<(), ServeError> {
     let Some(directory) = path.parent().filter(|it| !it.as_os_str().is_empty()) else {
         return Ok(());
     };
-    match std::fs::DirBuilder::new()
-        .mode(DIRECTORY_MODE)
-        .create(directory)
-    {
+    let mut builder = std::fs::DirBuilder::new();
+    match builder.mode(DIRECTORY_MODE).create(directory) {
         Ok(()) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         Err(cause) => Err(ServeError::CreateDirectory {
@@ -169,15 +166,11 @@ async fn remove_stale_socket(path: &Path) -> Result<(), ServeError> {
         Err(cause) => return Err(unknown(cause)),
     };
     if !found.file_type().is_socket() {
-        return Err(ServeError::NotASocket {
-            path: path.to_owned(),
-        });
+        return Err(ServeError::NotASocket { path: path.into() });
     }
     match tokio::time::timeout(PROBE_TIMEOUT, UnixStream::connect(path)).await {
         // A timeout means that the backlog is full: a listener exists but is slow.
-        Ok(Ok(_)) | Err(_) => Err(ServeError::InUse {
-            path: path.to_owned(),
-        }),
+        Ok(Ok(_)) | Err(_) => Err(ServeError::InUse { path: path.into() }),
         Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
             tracing::debug!(path = %path.display(), "removing a stale API socket");
             std::fs::remove_file(path).map_err(unknown)
@@ -251,7 +244,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn unlink_keeps_a_socket_that_another_node_listens_on() {
+    async fn removal_keeps_a_socket_that_another_node_listens_on() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("tandem.sock");
         drop(bind(&path).await.unwrap());

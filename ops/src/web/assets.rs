@@ -31,9 +31,8 @@ static UI_FILES: &[(&str, &str)] = files! {
 pub(super) const FILES_PER_CALL: u32 = 4;
 
 pub(super) fn is_ui_file(path: &str) -> bool {
-    UI_FILES
-        .iter()
-        .any(|(name, _)| path.strip_prefix('/') == Some(*name))
+    let name = path.strip_prefix('/');
+    UI_FILES.iter().any(|(known, _)| name == Some(*known))
 }
 
 pub(super) async fn serve_asset(
@@ -66,12 +65,8 @@ pub(super) async fn serve_asset(
     let policy = format!(
         "default-src 'self'; connect-src 'self'{nodes}; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
     );
-    Ok((
-        [(header::CONTENT_TYPE, kind)],
-        [(header::CONTENT_SECURITY_POLICY, policy)],
-        *content,
-    )
-        .into_response())
+    let policy = [(header::CONTENT_SECURITY_POLICY, policy)];
+    Ok(([(header::CONTENT_TYPE, kind)], policy, *content).into_response())
 }
 
 #[cfg(test)]

@@ -18,7 +18,6 @@ use types::Instant;
 use super::problem::ProblemDetails;
 
 pub(super) const MAX_IDEMPOTENCY_KEY_LEN: usize = 128;
-/// How long a request and its reply are cached.
 const CACHE_TTL: Duration = Duration::from_mins(10);
 /// Maximum number of cached requests per user.
 const MAX_CACHED_PER_CALLER: usize = 256;
@@ -26,7 +25,6 @@ const MAX_CACHED_REQUESTS: usize = 2_048;
 /// Maximum number of requests executing at once. They outlive their connections, so the connection limit does not bound
 /// them.
 const MAX_IN_PROGRESS: usize = 16;
-/// Maximum size of a cached reply.
 const MAX_CACHED_REPLY_BYTES: usize = 16 << 10;
 
 /// Identifies a cached request: the name of the user or API key, and the value of the `Idempotency-Key` header.
@@ -54,7 +52,7 @@ enum CachedOutcome {
 
 impl IdempotencyCache {
     /// Returns the immediate response to `request`: a cached reply or an error. On `None`, the caller executes the
-    /// request and then calls `end`.
+    /// request and then calls `store_reply`.
     pub(super) fn lookup_or_reserve(
         &self,
         key: &CacheKey,
@@ -79,9 +77,8 @@ impl IdempotencyCache {
                 let detail = "too many requests with an Idempotency-Key in the last ten minutes";
                 return Some(ProblemDetails::rate_limited(detail).into_response());
             }
-            let open = all
-                .values()
-                .filter(|it| matches!(it.outcome, CachedOutcome::InProgress));
+            let outcomes = all.values().map(|it| &it.outcome);
+            let open = outcomes.filter(|it| matches!(it, CachedOutcome::InProgress));
             if open.count() >= MAX_IN_PROGRESS {
                 let detail = "too many requests in progress: try again";
                 return refuse(StatusCode::SERVICE_UNAVAILABLE, "unavailable", detail);
@@ -131,9 +128,8 @@ impl IdempotencyCache {
     /// be retried.
     pub(super) async fn store_reply(&self, key: &CacheKey, reply: Response) -> Response {
         let (head, body) = reply.into_parts();
-        let body = axum::body::to_bytes(body, usize::MAX)
-            .await
-            .unwrap_or_default();
+        let body = axum::body::to_bytes(body, usize::MAX).await;
+        let body = body.unwrap_or_default();
         let mut all = self.requests.lock();
         if head.status.is_client_error() || head.status == StatusCode::SERVICE_UNAVAILABLE {
             all.remove(key);

@@ -41,12 +41,9 @@ const SEND_BUFFER_BYTES: u32 = 128 << 10;
 /// A closing connection is dropped after this time without data.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 const LISTEN_BACKLOG: u32 = 1_024;
-/// Delay after a failed `accept`.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
-/// Interval for checking whether the certificate must be reloaded.
 const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Connection counts by address.
 type ConnectionCounts = Arc<Mutex<BTreeMap<IpAddr, usize>>>;
 
 /// Counts one connection against the per-address and total limits until it is dropped with its stream, also after a
@@ -68,10 +65,8 @@ impl ConnectionSlot {
         let (of_all, of_one) = if limits.trusts(address) {
             (all, all)
         } else {
-            (
-                all - TRUSTED_CONNECTION_RESERVE.min(all / 4),
-                MAX_CONNECTIONS_PER_IP,
-            )
+            let reserve = TRUSTED_CONNECTION_RESERVE.min(all / 4);
+            (all - reserve, MAX_CONNECTIONS_PER_IP)
         };
         let own = taken.get(&network).copied().unwrap_or_default();
         (own < of_one && taken.values().sum::<usize>() < of_all).then(|| {
@@ -126,10 +121,8 @@ impl ExtraListeners {
     fn sync_with(&mut self, addresses: &[SocketAddr]) {
         self.0.retain(|address, _| addresses.contains(address));
         for &address in addresses {
-            let entry = self
-                .0
-                .entry(address)
-                .and_modify(|it| *it = it.take().or_else(|| bind(address).ok()));
+            let entry = self.0.entry(address);
+            let entry = entry.and_modify(|it| *it = it.take().or_else(|| bind(address).ok()));
             entry.or_insert_with(|| bind(address).inspect_err(|error| tracing::warn!(%address, %error, "cannot listen for host-service web; retrying")).ok());
         }
     }
@@ -187,16 +180,11 @@ pub(super) async fn accept_loop(
             continue;
         };
         let (address, settings) = (from.ip().to_canonical(), context.settings());
-        if let Some(slot) =
-            ConnectionSlot::try_acquire(&counts, address, &settings.hub.limits, descriptors)
-        {
+        let limits = &settings.hub.limits;
+        if let Some(slot) = ConnectionSlot::try_acquire(&counts, address, limits, descriptors) {
             let (client, acceptor) = (ClientAddress(address), certificate.acceptor.clone());
-            connections.spawn(serve_connection(
-                stream,
-                (slot, client),
-                acceptor,
-                router.clone(),
-            ));
+            let serving = serve_connection(stream, (slot, client), acceptor, router.clone());
+            connections.spawn(serving);
         }
     }
 }
@@ -213,10 +201,8 @@ async fn serve_connection(
         .set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))
         .ok()?;
     let handshake = acceptor.accept(AdmittedConnection::new(stream, slot));
-    let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake)
-        .await
-        .ok()?
-        .ok()?;
+    let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await;
+    let stream = stream.ok()?.ok()?;
     let service = TowerToHyperService::new(Extension(client).layer(router));
     let mut http = hyper::server::conn::http1::Builder::new();
     http.timer(TokioTimer::new())
@@ -227,9 +213,8 @@ async fn serve_connection(
         .with_upgrades();
     (&mut connection).await.ok()?;
     let (socket, _) = connection.into_parts()?.io.into_inner().into_inner();
-    tokio::time::timeout(HANDSHAKE_TIMEOUT, discard_unread_input(socket))
-        .await
-        .ok()
+    let discard = discard_unread_input(socket);
+    tokio::time::timeout(HANDSHAKE_TIMEOUT, discard).await.ok()
 }
 
 /// Discards the rest of a refused request. Closing with unread data would reset the connection before the client

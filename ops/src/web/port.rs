@@ -26,7 +26,8 @@ pub trait WebPort: Send + Sync + 'static {
     fn peer_liveness(&self) -> PeerLiveness;
     /// When this node released its last active role at an operator's request, if it has not been active since.
     fn switched_over_at(&self) -> Option<Instant>;
-    /// Sends a hub `message` to the peer's [`Web::handle_peer_message`](super::WebServerHandle::handle_peer_message) and returns the reply.
+    /// Sends a WebSocket replication `message` to the peer's [`super::WebServerHandle::handle_peer_message`] and
+    /// returns the reply.
     fn send_to_peer(&self, message: Vec<u8>) -> ReplyFuture<'_, Vec<u8>>;
     /// The cluster's event log: first all existing entries, then new ones as they arrive.
     fn event_log(&self) -> BoxStream<'static, Vec<Entry>>;
@@ -45,7 +46,7 @@ pub struct WebSettings {
     pub listen: SocketAddr,
     /// Additional addresses to listen on. Changing them closes no connection.
     pub also_listen: Vec<SocketAddr>,
-    /// The configuration of the WebSocket hub: names, endpoints and limits.
+    /// The configuration of the WebSocket server: names, endpoints and limits.
     pub hub: HubConfig,
     /// The name of the peer node, if there is one.
     pub peer_name: Option<String>,

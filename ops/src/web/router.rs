@@ -37,11 +37,10 @@ pub(super) fn build_router(context: &Arc<ServerContext>) -> Router {
             router = router.route(&[API_BASE_PATH, route.path].concat(), on(method, answer));
         }
     }
+    let openapi = async || json_response(openapi_document());
+    let checks = from_fn_with_state(Arc::clone(&state), check_origin_and_rate);
     router
-        .route(
-            "/api/v1/openapi.json",
-            get(async || json_response(openapi_document())),
-        )
+        .route("/api/v1/openapi.json", get(openapi))
         .route("/api/v1/login", post(handle_login))
         .route("/api/v1/ws/ticket", post(issue_ws_ticket))
         .route("/api/v1/ws", get(socket::upgrade_to_websocket))
@@ -51,10 +50,7 @@ pub(super) fn build_router(context: &Arc<ServerContext>) -> Router {
             ProblemDetails::new(StatusCode::METHOD_NOT_ALLOWED, "method", detail)
         })
         .fallback(assets::serve_asset)
-        .layer(from_fn_with_state(
-            Arc::clone(&state),
-            check_origin_and_rate,
-        ))
+        .layer(checks)
         .with_state(state)
 }
 
@@ -91,11 +87,9 @@ async fn check_origin_and_rate(
     };
     let headers = response.headers_mut();
     headers.extend(allowed.map(|origin| (header::ACCESS_CONTROL_ALLOW_ORIGIN, origin)));
+    let exposed = "etag, link, retry-after";
     for (name, value) in [
-        (
-            header::ACCESS_CONTROL_EXPOSE_HEADERS,
-            "etag, link, retry-after",
-        ),
+        (header::ACCESS_CONTROL_EXPOSE_HEADERS, exposed),
         (header::CACHE_CONTROL, "no-store"),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     ] {
@@ -136,19 +130,17 @@ async fn handle_login(
         let detail = "the password has just been changed";
         ProblemDetails::new(StatusCode::CONFLICT, "refused", detail)
     })?;
-    Ok(json_response(
-        &json!({ "token": token, "expires_unix_ms": holder.expires_unix_s.map(|seconds| seconds * 1_000) }),
-    ))
+    let expires = holder.expires_unix_s.map(|seconds| seconds * 1_000);
+    let reply = json!({ "token": token, "expires_unix_ms": expires });
+    Ok(json_response(&reply))
 }
 
 async fn issue_ws_ticket(
     State(state): State<Arc<HttpState>>,
     request: Request,
 ) -> Result<Response, ProblemDetails> {
-    let (holder, now) = (
-        state.authenticate_client(&request)?,
-        state.context.clock.now(),
-    );
+    let holder = state.authenticate_client(&request)?;
+    let now = state.context.clock.now();
     let mut tickets = state.tickets.lock();
     tickets.retain(|_, (_, end)| now < *end);
     let ticket = driver::random_secret()
@@ -157,9 +149,8 @@ async fn issue_ws_ticket(
     let ticket = ticket
         .ok_or_else(|| ProblemDetails::rate_limited("too many unused tickets: try again later"))?;
     tickets.insert(ticket.clone(), (holder.id, now + TICKET_TTL));
-    Ok(json_response(
-        &json!({ "ticket": ticket, "ttl_seconds": TICKET_TTL.as_secs() }),
-    ))
+    let reply = json!({ "ticket": ticket, "ttl_seconds": TICKET_TTL.as_secs() });
+    Ok(json_response(&reply))
 }
 
 async fn serve_prometheus(
@@ -168,9 +159,8 @@ async fn serve_prometheus(
 ) -> Result<Response, ProblemDetails> {
     state.authenticate_client(&request)?;
     if !state.context.settings().prometheus_enabled {
-        return Err(ProblemDetails::not_found(
-            "the Prometheus endpoint is disabled: set 'system api prometheus true'",
-        ));
+        let detail = "the Prometheus endpoint is disabled: set 'system api prometheus true'";
+        return Err(ProblemDetails::not_found(detail));
     }
     let content_type = "text/plain; version=0.0.4; charset=utf-8";
     let headers = [(header::CONTENT_TYPE, content_type)];

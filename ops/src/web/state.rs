@@ -108,10 +108,8 @@ impl HttpState {
 }
 
 pub(super) fn client_address(request: &Request) -> IpAddr {
-    request
-        .extensions()
-        .get()
-        .map_or(IpAddr::from([0; 4]), |ClientAddress(address)| *address)
+    let client = request.extensions().get::<ClientAddress>();
+    client.map_or(IpAddr::from([0; 4]), |it| it.0)
 }
 
 /// The source address of a request.
@@ -119,7 +117,5 @@ pub(super) fn client_address(request: &Request) -> IpAddr {
 pub(super) struct ClientAddress(pub(super) IpAddr);
 
 pub(super) fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    headers
-        .get(name)
-        .map(|value| value.to_str().unwrap_or_default())
+    Some(headers.get(name)?.to_str().unwrap_or_default())
 }

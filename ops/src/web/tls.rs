@@ -44,10 +44,8 @@ impl ServerCertificate {
         let name = format!("Tandem node {}.{}", settings.hub.node, settings.hub.router);
         let self_signed = (!operator_pem.exists())
             .then(|| SelfSignedStore::new(directory, settings.listen.ip(), name));
-        let file = self_signed
-            .as_ref()
-            .map_or(&operator_pem, |it| &it.file)
-            .clone();
+        let own = self_signed.as_ref();
+        let file = own.map_or(&operator_pem, |it| &it.file).clone();
         let wrong =
             |error: &dyn std::fmt::Display| format!("cannot use {}: {error}", file.display());
         let pem = match &self_signed {
@@ -69,16 +67,12 @@ impl ServerCertificate {
         operator_pem: (PathBuf, Vec<u8>),
     ) -> Result<Self, Box<dyn std::error::Error>> {
         let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>()?;
-        let leaf_der = chain
-            .first()
-            .ok_or("the file contains no certificate")?
-            .to_vec();
+        let leaf = chain.first().ok_or("the file contains no certificate")?;
+        let leaf_der = leaf.to_vec();
         let key =
             PrivateKeyDer::from_pem_slice(pem).map_err(|_| "the file contains no private key")?;
-        let builder = rustls::ServerConfig::builder_with_provider(Arc::new(
-            rustls::crypto::ring::default_provider(),
-        ));
-        let mut config = builder
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let mut config = rustls::ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
             .with_single_cert(chain, key)?;
@@ -109,10 +103,8 @@ impl ServerCertificate {
         let Some(own) = &self.self_signed else {
             return Ok(());
         };
-        if identity::Certificate::from_der(self.leaf_der.clone())?
-            .validity()
-            .contains(unix_s)
-        {
+        let leaf = identity::Certificate::from_der(self.leaf_der.clone())?;
+        if leaf.validity().contains(unix_s) {
             self.last_valid_at = now;
             return Ok(());
         }

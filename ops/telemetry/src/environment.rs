@@ -28,10 +28,9 @@ impl OtelEnvironment {
     /// Reads the `OTEL_*` entries of `variables`. An empty value counts as unset.
     pub fn parse(variables: impl IntoIterator<Item = (String, String)>) -> Self {
         let variables = variables.into_iter();
+        let set = variables.filter(|(name, it)| name.starts_with("OTEL_") && !it.trim().is_empty());
         let mut reader = VariableReader {
-            unread: variables
-                .filter(|(name, value)| name.starts_with("OTEL_") && !value.trim().is_empty())
-                .collect(),
+            unread: set.collect(),
             warnings: Vec::new(),
         };
         let common = reader.read_options(None);
@@ -44,12 +43,10 @@ impl OtelEnvironment {
             (signal, own.with_fallback(common))
         });
         let expected = "up to 128 name=value pairs, with no name that starts with 'tandem.'";
-        let mut attributes = reader
-            .take_parsed("OTEL_RESOURCE_ATTRIBUTES", expected, |text| {
-                parse_pairs(text)
-                    .filter(|all| !all.iter().any(|(name, _)| name.starts_with("tandem.")))
-            })
-            .unwrap_or_default();
+        let attributes = reader.take_parsed("OTEL_RESOURCE_ATTRIBUTES", expected, |text| {
+            parse_pairs(text).filter(|all| !all.iter().any(|it| it.0.starts_with("tandem.")))
+        });
+        let mut attributes = attributes.unwrap_or_default();
         let service = reader.take_text("OTEL_SERVICE_NAME");
         attributes.extend(service.map(|name| ("service.name".to_owned(), name)));
         let is_disabled =
@@ -79,10 +76,8 @@ impl OtelEnvironment {
         {
             fallback = ExportOptions::default();
         }
-        configured
-            .with_fallback(fallback)
-            .into_collector(signal)
-            .filter(|_| !self.is_disabled)
+        let collector = configured.with_fallback(fallback).into_collector(signal);
+        collector.filter(|_| !self.is_disabled)
     }
 }
 
@@ -94,9 +89,8 @@ struct VariableReader {
 impl VariableReader {
     /// Reads the `OTEL_EXPORTER_OTLP_*` options of `signal`, or those common to all signals for `None`.
     fn read_options(&mut self, signal: Option<Signal>) -> ExportOptions {
-        let infix = signal
-            .map(|it| format!("{}_", it.as_str().to_uppercase()))
-            .unwrap_or_default();
+        let infix = signal.map(|it| format!("{}_", it.as_str().to_uppercase()));
+        let infix = infix.unwrap_or_default();
         let name = |option: &str| format!("OTEL_EXPORTER_OTLP_{infix}{option}");
         let expected = "an http or https URL without a user name or query";
         let url = self.take_parsed(&name("ENDPOINT"), expected, parse_endpoint_url);
@@ -142,18 +136,16 @@ impl VariableReader {
 
     fn take_choice<T: Copy>(&mut self, name: &str, choices: [(&str, T); 2]) -> Option<T> {
         self.take_parsed(name, &choices.map(|(word, _)| word).join(" or "), |text| {
-            choices
-                .into_iter()
-                .find_map(|(word, value)| word.eq_ignore_ascii_case(text).then_some(value))
+            let mut choices = choices.into_iter();
+            choices.find_map(|(word, value)| word.eq_ignore_ascii_case(text).then_some(value))
         })
     }
 
     fn take_milliseconds(&mut self, name: &str, min: u64, max: u64) -> Option<Duration> {
         self.take_parsed(name, &format!("{min} to {max} milliseconds"), |text| {
             let millis = text.parse::<u64>().ok()?;
-            (min..=max)
-                .contains(&millis)
-                .then(|| Duration::from_millis(millis))
+            let is_in_range = (min..=max).contains(&millis);
+            is_in_range.then(|| Duration::from_millis(millis))
         })
     }
 }
@@ -161,9 +153,8 @@ impl VariableReader {
 fn parse_endpoint_url(text: &str) -> Option<String> {
     let uri: Uri = text.parse().ok()?;
     let host = uri.host().filter(|it| !it.is_empty())?;
-    let authority = uri
-        .port_u16()
-        .map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
+    let port = uri.port_u16();
+    let authority = port.map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
     let is_valid = matches!(uri.scheme_str()?, "http" | "https")
         && uri.authority()?.as_str() == authority
         && !text.contains(['?', '#']);
@@ -188,9 +179,8 @@ fn parse_pairs(text: &str) -> Option<Vec<(String, String)>> {
         let (name, value) = pair.split_once('=')?;
         Some((decode(name).filter(|it| !it.is_empty())?, decode(value)?))
     });
-    pairs
-        .collect::<Option<Vec<_>>>()
-        .filter(|all| all.len() <= MAX_PAIRS)
+    let pairs: Option<Vec<_>> = pairs.collect();
+    pairs.filter(|all| all.len() <= MAX_PAIRS)
 }
 
 #[cfg(test)]

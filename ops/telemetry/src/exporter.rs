@@ -117,7 +117,7 @@ impl Exporter {
         self.0.state.lock().queue.lost_session_records
     }
 
-    /// Queues the registry `values` and the `measures` for export, with the timestamp `unix_ns`.
+    /// Queues `values` (the metrics of `show stats`) and the export-only `measures`, with the timestamp `unix_ns`.
     pub fn export_metrics(&self, values: &[MetricValue], measures: &[Measurement], unix_ns: u64) {
         self.encode_and_enqueue(Signal::Metrics, ExportPriority::Recurring, |resource| {
             let (bytes, points) = resource.encode_metrics(values, measures, unix_ns);
@@ -191,9 +191,8 @@ impl Exporter {
     async fn run_signal(&self, signal: Signal, clock: Clock) {
         loop {
             self.await_queued(signal, 1).await;
-            let _full =
-                tokio::time::timeout(BATCH_DELAY, self.await_queued(signal, TARGET_REQUEST_BYTES))
-                    .await;
+            let full = self.await_queued(signal, TARGET_REQUEST_BYTES);
+            let _timed_out = tokio::time::timeout(BATCH_DELAY, full).await;
             // A request holds data of one priority.
             for _ in 0..ExportPriority::COUNT {
                 self.send_with_retries(signal, clock).await;

@@ -3,7 +3,7 @@
 
 use crate::InstrumentType::{self, Counter, Gauge, Histogram, UpDown};
 
-/// The definition of an exported instrument that has no registry path.
+/// The definition of an exported OpenTelemetry instrument that is not a metric of `show stats`.
 #[derive(Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct InstrumentDef {
     pub(crate) name: &'static str,

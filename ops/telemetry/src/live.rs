@@ -61,9 +61,8 @@ impl SamplingSpanProcessor {
             Some(ExportPriority::OneOff)
         };
         let mut parents = self.parent_spans.lock();
-        let children = parents
-            .iter()
-            .filter(|(id, _)| *id == span.span_context.span_id());
+        let own_id = span.span_context.span_id();
+        let children = parents.iter().filter(|(id, _)| *id == own_id);
         let priority = children.map(|(_, priority)| *priority).chain(own).max()?;
         if !is_call {
             parents.truncate(MAX_TRACKED_PARENT_SPANS - 1);

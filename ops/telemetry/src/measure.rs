@@ -18,7 +18,7 @@ const COUNT_BUCKET_BOUNDS: [f64; 9] = [0.0, 1.0, 3.0, 10.0, 30.0, 100.0, 300.0, 
 
 type Attributes = Vec<(&'static str, String)>;
 
-/// The current value of one series of a [`InstrumentDef`].
+/// The current value of one series of an [`InstrumentDef`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Measurement {
     pub(crate) kind: &'static InstrumentDef,
@@ -98,10 +98,9 @@ impl From<f64> for SeriesValue {
 
 impl From<DurationHistogram> for SeriesValue {
     fn from(durations: DurationHistogram) -> Self {
+        let bounds = DurationHistogram::bounds().map(|it| it.as_secs_f64());
         Self::Histogram(Buckets {
-            bounds: DurationHistogram::bounds()
-                .map(|it| it.as_secs_f64())
-                .collect(),
+            bounds: bounds.collect(),
             counts: durations.counts.into(),
             sum: durations.sum.as_secs_f64(),
         })
@@ -183,9 +182,8 @@ impl MetricAccumulator {
     ) {
         let (series, mut all) = ((kind, to_owned_attributes(attributes)), self.0.lock());
         if all.len() < MAX_SERIES || all.contains_key(&series) {
-            all.entry(series)
-                .or_insert_with(|| SeriesValue::initial(kind))
-                .add(amount);
+            let initial = || SeriesValue::initial(kind);
+            all.entry(series).or_insert_with(initial).add(amount);
         }
     }
 
@@ -212,10 +210,8 @@ impl MetricAccumulator {
 }
 
 fn to_owned_attributes(attributes: &[(&'static str, &str)]) -> Attributes {
-    let pairs = attributes.iter();
-    pairs
-        .map(|(name, value)| (*name, (*value).to_owned()))
-        .collect()
+    let pairs = attributes.iter().copied();
+    pairs.map(|(name, it)| (name, it.to_owned())).collect()
 }
 
 #[cfg(test)]

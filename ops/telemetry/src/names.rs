@@ -8,14 +8,14 @@ use types::stat::{Metric, MetricKind};
 use crate::Measurement;
 use crate::measure::SeriesValue;
 
-/// The current value of one registry series.
+/// The current value of one series of a metric that `show stats` lists (a registry metric).
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetricValue {
-    /// The registry metric.
+    /// The metric to which the series belongs.
     pub metric: Metric,
     /// A value for each label of the metric's family.
     pub labels: Vec<String>,
-    /// The value, in the registry's unit.
+    /// The value, in the unit that `metric` declares.
     pub value: f64,
 }
 
@@ -137,6 +137,18 @@ const INSTRUMENT_MAPPINGS: &[(&str, &str, &str, &str)] = &[
     ("telemetry/queue-bytes", "tandem.telemetry.queue.usage", "", ""),
 ];
 
+/// The units of gauges whose series can be summed.
+const ADDITIVE_UNITS: [&str; 8] = [
+    "bytes",
+    "changes",
+    "connections",
+    "ports",
+    "routes",
+    "series",
+    "sessions",
+    "0/1",
+];
+
 impl Instrument {
     /// The instrument of `metric`; `None` if other instruments export its data.
     pub fn for_metric(metric: Metric) -> Option<Self> {
@@ -144,33 +156,18 @@ impl Instrument {
         if EXPORTED_ELSEWHERE.contains(&path.as_str()) {
             return None;
         }
-        let listed = INSTRUMENT_MAPPINGS
-            .iter()
-            .find(|(listed, ..)| *listed == path);
+        let listed = INSTRUMENT_MAPPINGS.iter().find(|it| it.0 == path);
         let (name, unit, attribute) = match listed {
             Some((_, name, unit, attribute)) => ((*name).to_owned(), *unit, *attribute),
             None => (dotted_name(&path), "", ""),
         };
         let (usual, divisor) = base_unit(metric.info.unit);
-        let is_amount = path != "ha/raft/snapshot-bytes"
-            && matches!(
-                metric.info.unit,
-                "bytes"
-                    | "changes"
-                    | "connections"
-                    | "ports"
-                    | "routes"
-                    | "series"
-                    | "sessions"
-                    | "0/1"
-            );
+        let is_amount =
+            path != "ha/raft/snapshot-bytes" && ADDITIVE_UNITS.contains(&metric.info.unit);
+        let unit = if unit.is_empty() { &usual } else { unit };
         Some(Self {
             name,
-            unit: if unit.is_empty() {
-                usual
-            } else {
-                unit.to_owned()
-            },
+            unit: unit.to_owned(),
             instrument_type: match metric.info.kind {
                 MetricKind::Counter => InstrumentType::Counter,
                 MetricKind::Gauge if is_amount => InstrumentType::UpDown,
@@ -259,10 +256,9 @@ fn group_registry_values(values: &[MetricValue]) -> Vec<(Instrument, String, Vec
             // There is only one traffic class.
             let class = ("tandem.traffic_class", "best-effort");
             let class = Some(class).filter(|(name, _)| instrument.name.starts_with(name));
-            (
-                labels.chain(instrument.attribute).chain(class).collect(),
-                SeriesValue::Number(it.value / instrument.divisor),
-            )
+            let labels = labels.chain(instrument.attribute).chain(class);
+            let value = SeriesValue::Number(it.value / instrument.divisor);
+            (labels.collect(), value)
         });
         let points: Vec<_> = points.collect();
         let help = format!("{}: {}", metric.id(), metric.info.help);

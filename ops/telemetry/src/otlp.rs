@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value};
 use opentelemetry_proto::tonic::logs::v1 as logs;
-use opentelemetry_proto::tonic::metrics::v1 as metrics;
+use opentelemetry_proto::tonic::metrics::v1::{self as metrics, metric::Data};
 use opentelemetry_proto::tonic::resource::v1 as resource;
 use opentelemetry_proto::tonic::trace::v1 as traces;
 use prost::Message as _;
@@ -153,13 +153,12 @@ impl Resource {
             let all = families.entry(scope_suffix(record.name)).or_default();
             all.push(log_record(record));
         }
-        let scoped = families
-            .into_iter()
-            .map(|(family, log_records)| logs::ScopeLogs {
-                scope: Some(scope_for_name(family)),
-                log_records,
-                schema_url: SCHEMA_URL.to_owned(),
-            });
+        let families = families.into_iter();
+        let scoped = families.map(|(family, log_records)| logs::ScopeLogs {
+            scope: Some(scope_for_name(family)),
+            log_records,
+            schema_url: SCHEMA_URL.to_owned(),
+        });
         let all = logs::ResourceLogs {
             resource: Some(self.to_proto()),
             scope_logs: scoped.collect(),
@@ -179,11 +178,8 @@ impl Resource {
         let (mut families, mut count) = (BTreeMap::<_, Vec<_>>::new(), 0);
         for (instrument, description, points) in group_by_instrument(values, measures) {
             count += points.len();
-            let data = to_metric_data(
-                instrument.instrument_type,
-                points,
-                self.started_unix_ns..unix_ns,
-            );
+            let time = self.started_unix_ns..unix_ns;
+            let data = to_metric_data(instrument.instrument_type, points, time);
             let all = families.entry(scope_suffix(&instrument.name).to_owned());
             all.or_default().push(metrics::Metric {
                 name: instrument.name,
@@ -212,11 +208,7 @@ impl Resource {
 }
 
 /// Converts the `points` of one instrument to OTLP data, cumulative over `time`.
-fn to_metric_data(
-    shape: InstrumentType,
-    points: Vec<Point<'_>>,
-    time: Range<u64>,
-) -> metrics::metric::Data {
+fn to_metric_data(shape: InstrumentType, points: Vec<Point<'_>>, time: Range<u64>) -> Data {
     let (mut numbers, mut histograms) = (Vec::new(), Vec::new());
     for (attributes, value) in points {
         match value {
@@ -241,17 +233,15 @@ fn to_metric_data(
     }
     let aggregation_temporality = metrics::AggregationTemporality::Cumulative.into();
     match shape {
-        InstrumentType::Gauge => metrics::metric::Data::Gauge(metrics::Gauge {
+        InstrumentType::Gauge => Data::Gauge(metrics::Gauge {
             data_points: numbers,
         }),
-        InstrumentType::Counter | InstrumentType::UpDown => {
-            metrics::metric::Data::Sum(metrics::Sum {
-                data_points: numbers,
-                aggregation_temporality,
-                is_monotonic: shape == InstrumentType::Counter,
-            })
-        }
-        InstrumentType::Histogram => metrics::metric::Data::Histogram(metrics::Histogram {
+        InstrumentType::Counter | InstrumentType::UpDown => Data::Sum(metrics::Sum {
+            data_points: numbers,
+            aggregation_temporality,
+            is_monotonic: shape == InstrumentType::Counter,
+        }),
+        InstrumentType::Histogram => Data::Histogram(metrics::Histogram {
             data_points: histograms,
             aggregation_temporality,
         }),

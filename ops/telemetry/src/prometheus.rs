@@ -67,12 +67,9 @@ impl Instrument {
             rate if rate.ends_with("/s") => "_per_second",
             _ => "",
         };
-        let total =
-            if self.instrument_type == InstrumentType::Counter && !self.name.ends_with("total") {
-                "_total"
-            } else {
-                ""
-            };
+        let is_counter = self.instrument_type == InstrumentType::Counter;
+        let needs_total = is_counter && !self.name.ends_with("total");
+        let total = if needs_total { "_total" } else { "" };
         [&self.name.replace('.', "_"), unit, total].concat()
     }
 }

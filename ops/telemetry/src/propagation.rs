@@ -32,9 +32,6 @@ fn current_trace_context() -> Option<TraceContext> {
 fn attach_trace_context(trace: &TraceContext) -> Box<dyn Any> {
     let headers = HashMap::from([(TRACEPARENT_HEADER.to_owned(), trace.parent.clone())]);
     let context = TraceContextPropagator::new().extract_with_context(&Context::new(), &headers);
-    Box::new(
-        context
-            .with_value(CommitContextValue(trace.commit.clone()))
-            .attach(),
-    )
+    let commit = CommitContextValue(trace.commit.clone());
+    Box::new(context.with_value(commit).attach())
 }

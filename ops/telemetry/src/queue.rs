@@ -64,7 +64,7 @@ pub struct ExportCounters {
     pub rejected: u64,
     /// Failed requests that were retried.
     pub failures: u64,
-    /// The current size of the queued data.
+    /// The current size of the queued data, in bytes.
     pub queue_bytes: usize,
     /// The current number of queued items.
     pub queued: u64,
@@ -120,9 +120,8 @@ impl ExportQueue {
     }
 
     fn fifo_for(&mut self, piece: &QueuedRequest) -> &mut VecDeque<QueuedRequest> {
-        self.fifos
-            .entry((piece.priority, Reverse(piece.signal)))
-            .or_default()
+        let key = (piece.priority, Reverse(piece.signal));
+        self.fifos.entry(key).or_default()
     }
 
     /// Removes the items for the next request of `signal`: the oldest of the highest priority.

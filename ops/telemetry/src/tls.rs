@@ -15,12 +15,8 @@ const MAX_FILE_BYTES: u64 = 1 << 20;
 
 pub(crate) async fn collector_connector(collector: &Collector) -> Result<TlsConnector, String> {
     let protocol = if collector.is_grpc { "h2" } else { "http/1.1" };
-    tls_connector(
-        &collector.ca_file,
-        collector.client_cert_and_key.as_ref(),
-        protocol,
-    )
-    .await
+    let identity = collector.client_cert_and_key.as_ref();
+    tls_connector(&collector.ca_file, identity, protocol).await
 }
 
 /// Builds a TLS connector for the ALPN `protocol` that trusts `ca_file`. `identity` names the client's certificate file
@@ -67,9 +63,8 @@ async fn read_pem_file(file: &str) -> Result<Vec<u8>, String> {
     let failed = |error: io::Error| format!("{file}: {error}");
     let metadata = tokio::fs::metadata(file).await.map_err(failed)?;
     if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
-        return Err(format!(
-            "{file}: not a regular file of at most {MAX_FILE_BYTES} bytes"
-        ));
+        let why = format!("{file}: not a regular file of at most {MAX_FILE_BYTES} bytes");
+        return Err(why);
     }
     let opened = tokio::fs::File::open(file).await.map_err(failed)?;
     let (mut limited, mut pem) = (opened.take(MAX_FILE_BYTES), Vec::new());

@@ -70,8 +70,8 @@ impl Collector {
         if is_tls {
             let name = ServerName::try_from(host.to_owned())?;
             let connector = tls::collector_connector(self).await?;
-            self.send_over_stream(connector.connect(name, stream).await?, request)
-                .await
+            let stream = connector.connect(name, stream).await?;
+            self.send_over_stream(stream, request).await
         } else {
             self.send_over_stream(stream, request).await
         }
@@ -112,18 +112,18 @@ impl Collector {
         let stream = TokioIo::new(stream);
         if self.is_grpc {
             let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
-            drive_connection(connection, async {
-                self.read_response(sender.send_request(request).await?)
-                    .await
-            })
-            .await
+            let exchange = async {
+                let response = sender.send_request(request).await?;
+                self.read_response(response).await
+            };
+            drive_connection(connection, exchange).await
         } else {
             let (mut sender, connection) = http1::handshake(stream).await?;
-            drive_connection(connection, async {
-                self.read_response(sender.send_request(request).await?)
-                    .await
-            })
-            .await
+            let exchange = async {
+                let response = sender.send_request(request).await?;
+                self.read_response(response).await
+            };
+            drive_connection(connection, exchange).await
         }
     }
 

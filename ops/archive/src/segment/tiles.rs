@@ -68,29 +68,23 @@ impl TiledLayout {
             std::fs::write(segment.temporary_path(), top.concat())?;
         }
         let next = (first + SERIES_PER_STEP).min(self.series_count);
-        let (row, width) = (
-            (next - first) * self.cell_len,
-            SERIES_PER_TILE * self.cell_len,
-        );
-        let band = gather(
-            FRAME_HEADER_LEN + first * self.cell_len..FRAME_HEADER_LEN + next * self.cell_len,
-        )?;
+        let row = (next - first) * self.cell_len;
+        let width = SERIES_PER_TILE * self.cell_len;
+        let start = FRAME_HEADER_LEN + first * self.cell_len;
+        let band = gather(start..start + row)?;
         let mut transposed = Vec::with_capacity(band.len());
         for tile in 0..row.div_ceil(width) {
-            let parts = band
-                .chunks(row)
-                .filter_map(|frame| frame.chunks(width).nth(tile));
+            let parts = band.chunks(row).filter_map(|it| it.chunks(width).nth(tile));
             parts.for_each(|part| transposed.extend_from_slice(part));
         }
-        let mut new = File::options()
-            .append(true)
-            .open(segment.temporary_path())?;
+        let path = segment.temporary_path();
+        let mut new = File::options().append(true).open(&path)?;
         new.write_all(&transposed)?;
         new.sync_data()?;
         if next < self.series_count {
             return Ok(Some(next));
         }
-        std::fs::rename(segment.temporary_path(), &segment.path).map(|()| None)
+        std::fs::rename(path, &segment.path).map(|()| None)
     }
 
     /// Reads the stored values of the series with index `column`, in frame order.
@@ -105,10 +99,8 @@ impl TiledLayout {
     }
 
     pub(super) fn read_frame(self, file: &File, index: usize, cells: &mut [u8]) -> io::Result<()> {
-        for (tile, part) in cells
-            .chunks_mut(SERIES_PER_TILE * self.cell_len)
-            .enumerate()
-        {
+        let width = SERIES_PER_TILE * self.cell_len;
+        for (tile, part) in cells.chunks_mut(width).enumerate() {
             let (at, row) = self.tile_position(tile);
             file.read_exact_at(part, at + to_u64(index * row))?;
         }
@@ -136,9 +128,7 @@ impl TiledLayout {
     fn tile_position(self, tile: usize) -> (u64, usize) {
         let before = to_u64(self.frame_count) * to_u64(tile * SERIES_PER_TILE * self.cell_len);
         let series = SERIES_PER_TILE.min(self.series_count - tile * SERIES_PER_TILE);
-        (
-            self.header_offset(self.frame_count) + before,
-            series * self.cell_len,
-        )
+        let offset = self.header_offset(self.frame_count) + before;
+        (offset, series * self.cell_len)
     }
 }

@@ -48,12 +48,11 @@ impl HistoryStore {
 
     fn recent_gaps(&self) -> impl Iterator<Item = Range<u64>> {
         let times = || self.segments_of(Tier::Short).frame_times().rev();
-        let gaps = times()
-            .zip(times().skip(1))
-            .scan(0, |covered, (later, earlier)| {
-                *covered += later.end - later.start;
-                (*covered <= RECENT_GAP_AGE_S).then_some(earlier.end..later.start)
-            });
+        let pairs = times().zip(times().skip(1));
+        let gaps = pairs.scan(0, |covered, (later, earlier)| {
+            *covered += later.end - later.start;
+            (*covered <= RECENT_GAP_AGE_S).then_some(earlier.end..later.start)
+        });
         gaps.filter(|gap| gap.end.saturating_sub(gap.start) > MIN_GAP_S)
     }
 }

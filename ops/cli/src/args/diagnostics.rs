@@ -203,10 +203,8 @@ pub struct ClearArpArgs {
 
 /// Parses a number of seconds, or a duration with a unit, into milliseconds.
 fn parse_millis(text: &str) -> Result<u32, &'static str> {
-    let seconds = text
-        .parse()
-        .ok()
-        .and_then(|it| Duration::try_from_secs_f64(it).ok());
+    let number = text.parse().ok();
+    let seconds = number.and_then(|it| Duration::try_from_secs_f64(it).ok());
     let time = seconds.or_else(|| humantime::parse_duration(text).ok());
     let time = time.ok_or("expected seconds, or a time such as 200ms or 5m")?;
     Ok(time.as_millis().try_into().unwrap_or(u32::MAX))

@@ -33,10 +33,8 @@ impl FromStr for Since {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let at = || {
-            humantime::parse_rfc3339_weak(text)
-                .ok()?
-                .duration_since(UNIX_EPOCH)
-                .ok()
+            let time = humantime::parse_rfc3339_weak(text).ok()?;
+            time.duration_since(UNIX_EPOCH).ok()
         };
         let ago = types::retention::parse_duration(text).map(Self::Ago);
         ago.or_else(|| at().map(|time| Self::At(saturating_millis(time))))

@@ -20,12 +20,10 @@ pub(super) async fn run_capture(
     output: OutputMode,
 ) -> Result<CliOutput, Failure> {
     let path = args.write.as_deref().filter(|it| it.as_os_str() != "-");
-    if path.is_none()
-        && (output == OutputMode::Buffered || args.options.json || io::stdout().is_terminal())
-    {
-        return Err(Failure::command(
-            "a capture is binary: add '--write FILE', or run 'tandem capture | tshark -r -'",
-        ));
+    let expects_text = output == OutputMode::Buffered || args.options.json;
+    if path.is_none() && (expects_text || io::stdout().is_terminal()) {
+        let why = "a capture is binary: add '--write FILE', or run 'tandem capture | tshark -r -'";
+        return Err(Failure::command(why));
     }
     let request = StartCaptureRequest {
         filter: args.filter.join(" "),
@@ -40,10 +38,8 @@ pub(super) async fn run_capture(
     let copied = stream_capture(client, &started, path, output).await;
     if matches!(copied, Err(Failure::Output(_) | Failure::CommandFailed(_))) {
         // Stop and drain the capture, so that the node can start the next one.
-        while read_capture(client, &started.id, true)
-            .await
-            .is_ok_and(|it| !it.done)
-        {}
+        let drain = || read_capture(client, &started.id, true);
+        while drain().await.is_ok_and(|it| !it.done) {}
     }
     let last = CaptureReply {
         data: String::new(),

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::Path;
 
+use data_encoding::BASE64;
 use proto::ops::SupportBundleRequest;
 use serde_json::json;
 
@@ -23,16 +24,12 @@ pub(super) async fn save_bundle(
     let path = args.file.clone().unwrap_or_else(default);
     create_output_file(&path)?.write_all(&data)?;
     let (file, bytes) = (path.to_string_lossy(), data.len());
+    let node = &reply.node;
     Ok(CliOutput::from(if args.options.json {
-        format!(
-            "{}\n",
-            json!({ "node": reply.node, "router": reply.router, "unix_ms": reply.unix_ms, "file": file, "bytes": bytes })
-        )
+        let object = json!({ "node": node, "router": reply.router, "unix_ms": reply.unix_ms, "file": file, "bytes": bytes });
+        format!("{object}\n")
     } else {
-        format!(
-            "Saved the support bundle of node {} as {file} ({bytes} bytes).\n",
-            reply.node
-        )
+        format!("Saved the support bundle of node {node} as {file} ({bytes} bytes).\n")
     }))
 }
 
@@ -41,7 +38,5 @@ pub(super) fn create_output_file(path: &Path) -> Result<File, Failure> {
 }
 
 pub(super) fn decode_base64(data: &str) -> io::Result<Vec<u8>> {
-    data_encoding::BASE64
-        .decode(data.as_bytes())
-        .map_err(io::Error::other)
+    BASE64.decode(data.as_bytes()).map_err(io::Error::other)
 }

@@ -52,10 +52,8 @@ pub(super) async fn run_ping(
     } else {
         text + &ping_summary(&total)
     };
-    Ok(CommandResult {
-        exit: if total.received > 0 { 0 } else { EXIT_FAILED },
-        page: text.into(),
-    })
+    let exit = if total.received > 0 { 0 } else { EXIT_FAILED };
+    Ok(CliOutput::from(text).with_exit(exit))
 }
 
 async fn send_pings(
@@ -111,8 +109,6 @@ pub(super) async fn traceroute(
         gateway: args.path.gateway_ip.clone(),
     };
     let reply = client.call(request).await?;
-    Ok(CommandResult {
-        exit: if reply.reached { 0 } else { EXIT_FAILED },
-        page: CliOutput::from_reply(&reply, args.options.json)?,
-    })
+    let exit = if reply.reached { 0 } else { EXIT_FAILED };
+    Ok(CliOutput::from_reply(&reply, args.options.json)?.with_exit(exit))
 }

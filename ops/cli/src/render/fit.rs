@@ -12,8 +12,8 @@ pub(crate) fn fit_to_width(page: &str, columns: usize) -> String {
             [rule, titles, again, below @ ..]
                 if rule.contains("= =") && rule == again && rule.trim_end().len() > columns =>
             {
-                let (rows, below) =
-                    below.split_at(below.iter().take_while(|it| it.starts_with(' ')).count());
+                let count = below.iter().take_while(|it| it.starts_with(' ')).count();
+                let (rows, below) = below.split_at(count);
                 fitted += &rows_as_paragraphs(rule, titles, rows, columns);
                 below
             }

@@ -16,10 +16,8 @@ impl<const N: usize> Table<N> {
         titles: [&'static str; N],
         rows: impl IntoIterator<Item = [String; N]>,
     ) -> Self {
-        Self {
-            titles,
-            rows: rows.into_iter().collect(),
-        }
+        let rows = rows.into_iter().collect();
+        Self { titles, rows }
     }
 
     /// Formats the table, limited to `rows` rows. A footer reports omitted rows.
@@ -89,10 +87,7 @@ pub(crate) fn render_table(
     let columns = column_layouts(titles, &shown);
 
     let mut text = String::new();
-    let rule: Vec<_> = columns
-        .iter()
-        .map(|column| "=".repeat(column.width + 2))
-        .collect();
+    let rule: Vec<_> = columns.iter().map(|it| "=".repeat(it.width + 2)).collect();
     push_line(&mut text, &rule.join(" "));
     push_cells(&mut text, &columns, |_, column| (column.title, false));
     push_line(&mut text, &rule.join(" "));
@@ -107,10 +102,8 @@ pub(crate) fn render_table(
     }
     if shown.len() < all.len() {
         let (shown, all) = (shown.len(), all.len());
-        let _infallible = writeln!(
-            text,
-            "{shown} of {all} rows are shown: use --rows all for the rest"
-        );
+        let note = format!("{shown} of {all} rows are shown: use --rows all for the rest");
+        push_line(&mut text, &note);
     }
     text
 }

@@ -83,43 +83,34 @@ impl SiteOptions {
             output,
             asks_optional,
         };
-        let lan = prompt.value_or_prompt(self.lan, LAN_PROMPT, None, parse_device)?;
-        let lan_address =
-            prompt.value_or_prompt(self.lan_address, LAN_IP_PROMPT, None, parse_prefix)?;
-        let default = default_node_ips(lan_address);
-        let node_addresses = prompt.value_or_prompt(
-            self.node_addresses,
-            NODE_IPS_PROMPT,
-            default.as_deref(),
-            parse_ip_pair,
-        )?;
-        let wan = prompt.value_or_prompt(self.wan, WAN_PROMPT, None, parse_device)?;
-        let static_uplink =
-            match prompt.value_or_prompt(self.wan_address, WAN_IP_PROMPT, None, parse_uplink)? {
-                UplinkAddress::Static(own) => Some((
-                    own,
-                    prompt.value_or_prompt(self.gateway, GATEWAY_PROMPT, None, parse_ipv4)?,
-                )),
-                UplinkAddress::Dhcp if self.gateway.is_some() => {
-                    return Err(Failure::command(
-                        "a DHCP uplink learns its gateway; remove --gateway",
-                    ));
-                }
-                UplinkAddress::Dhcp => None,
-            };
-        let dhcp_range = prompt.value_or_prompt(
-            self.dhcp_range.map(Some),
-            DHCP_PROMPT,
-            Some("none"),
-            parse_dhcp_range,
-        )?;
+        let lan = prompt.get_or_ask(self.lan, LAN_PROMPT, None, parse_device)?;
+        let lan_address = prompt.get_or_ask(self.lan_address, LAN_IP_PROMPT, None, parse_prefix)?;
+        let node_ips = default_node_ips(lan_address);
+        let default = node_ips.as_deref();
+        let node_addresses =
+            prompt.get_or_ask(self.node_addresses, NODE_IPS_PROMPT, default, parse_ip_pair)?;
+        let wan = prompt.get_or_ask(self.wan, WAN_PROMPT, None, parse_device)?;
+        let uplink = prompt.get_or_ask(self.wan_address, WAN_IP_PROMPT, None, parse_uplink)?;
+        let static_uplink = match uplink {
+            UplinkAddress::Static(own) => {
+                let gateway = prompt.get_or_ask(self.gateway, GATEWAY_PROMPT, None, parse_ipv4)?;
+                Some((own, gateway))
+            }
+            UplinkAddress::Dhcp if self.gateway.is_some() => {
+                let why = "a DHCP uplink learns its gateway; remove --gateway";
+                return Err(Failure::command(why));
+            }
+            UplinkAddress::Dhcp => None,
+        };
+        let range = self.dhcp_range.map(Some);
+        let dhcp_range = prompt.get_or_ask(range, DHCP_PROMPT, Some("none"), parse_dhcp_range)?;
         let mut dns = self.dns;
         if dns.is_empty() && dhcp_range.is_some() && static_uplink.is_some() {
-            dns.push(prompt.value_or_prompt(None, DNS_PROMPT, None, parse_ipv4)?);
+            dns.push(prompt.get_or_ask(None, DNS_PROMPT, None, parse_ipv4)?);
         }
         let default = Some("198.18.0.1,198.18.0.2");
         let ha_addresses =
-            prompt.value_or_prompt(self.ha_addresses, HA_IPS_PROMPT, default, parse_ip_pair)?;
+            prompt.get_or_ask(self.ha_addresses, HA_IPS_PROMPT, default, parse_ip_pair)?;
         Ok(SiteSettings {
             lan,
             lan_address,
@@ -141,7 +132,7 @@ struct Prompter<'a> {
 }
 
 impl Prompter<'_> {
-    fn value_or_prompt<T>(
+    fn get_or_ask<T>(
         &mut self,
         given: Option<T>,
         (option, question): OptionPrompt,
@@ -171,9 +162,8 @@ impl Prompter<'_> {
                 Err(reason) => writeln!(self.output, "{reason}")?,
             }
         }
-        Err(Failure::command(format!(
-            "no valid answer, and nothing was written; pass --{option}"
-        )))
+        let why = format!("no valid answer, and nothing was written; pass --{option}");
+        Err(Failure::command(why))
     }
 }
 
@@ -188,16 +178,13 @@ fn default_node_ips(gateway: Ipv4Net) -> Option<String> {
 }
 
 fn parse_device(text: &str) -> Result<String, String> {
-    Kind::Device
-        .check(text)
-        .map(|()| text.to_owned())
-        .map_err(|fault| fault.next_step)
+    Kind::Device.check(text).map_err(|fault| fault.next_step)?;
+    Ok(text.to_owned())
 }
 
 fn parse_ipv4(text: &str) -> Result<Ipv4Addr, String> {
-    text.trim()
-        .parse()
-        .map_err(|_| "expected an IPv4 address".to_owned())
+    let address = text.trim().parse();
+    address.map_err(|_| "expected an IPv4 address".to_owned())
 }
 
 fn parse_prefix(text: &str) -> Result<Ipv4Net, String> {

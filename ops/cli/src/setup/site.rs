@@ -40,31 +40,18 @@ impl SiteSettings {
         for server in &self.dns {
             lines.push(format!("router pair dns server {server}"));
         }
-        lines.extend(device_lines(
-            "lan",
-            &self.lan,
-            self.vrid,
-            &self.lan_settings(),
-        ));
-        let wan_vrid = self.vrid + 1;
-        lines.extend(device_lines(
-            "wan",
-            &self.wan,
-            wan_vrid,
-            &self.wan_settings(),
-        ));
+        let (lan, wan) = (self.lan_settings(), self.wan_settings());
+        lines.extend(device_lines("lan", &self.lan, self.vrid, &lan));
+        lines.extend(device_lines("wan", &self.wan, self.vrid + 1, &wan));
         lines.push("router pair node b mirror a".to_owned());
         lines.push(format!("router pair node b device-interface lan network-interface lan address {} utility-ip-address {}", self.lan_address.addr(), self.node_addresses.1));
         let text = format!("config authority\n    {}\nexit\n", lines.join("\n    "));
         config::check(&text).map_err(|problems| {
             let errors = problems.into_iter().filter(config::Problem::is_error);
-            let errors: Vec<_> = errors
-                .map(|it| config::Problem { at: None, ..it }.to_string())
-                .collect();
-            Failure::command(format!(
-                "these settings are not valid, and nothing was written:\n{}",
-                errors.join("\n")
-            ))
+            let errors = errors.map(|it| config::Problem { at: None, ..it }.to_string());
+            let errors = errors.collect::<Vec<_>>().join("\n");
+            let why = format!("these settings are not valid, and nothing was written:\n{errors}");
+            Failure::command(why)
         })?;
         Ok(text)
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::error::ErrorKind;
 use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use config::edit::PathError;
+use config::edit::{Path, PathError};
 
 use super::line::ShellLine;
 use super::parse::ParsedLine;
@@ -175,12 +175,8 @@ impl Shell {
         }
         let parsed = ParsedLine::parse(&table, &words);
         if parsed.command.get_name().is_empty() {
-            let items = self
-                .block_stack
-                .last()
-                .into_iter()
-                .flat_map(|it| it.branch().keywords());
-            let mut known: Vec<&str> = items.collect();
+            let block = self.block_stack.last().into_iter();
+            let mut known: Vec<&str> = block.flat_map(|it| it.branch().keywords()).collect();
             known.extend(table.get_subcommands().map(Command::get_name));
             return Err(PathError::unknown(&line.words, 0, known).into());
         }
@@ -216,10 +212,7 @@ impl Shell {
             ShellCommand::Diagnostic(command) => {
                 Ok(diagnose(&command, OutputMode::Buffered).await?)
             }
-            ShellCommand::Config(_) => {
-                self.enter_or_set(config::edit::Path::default(), &line.words, 1)
-                    .await
-            }
+            ShellCommand::Config(_) => self.enter_or_set(Path::default(), &line.words, 1).await,
             ShellCommand::Delete(_) => self.delete(&line.words).await,
             ShellCommand::Clone(_) => self.clone_entry(&line.words).await,
             ShellCommand::Move(_) => self.move_entry(&line.words).await,

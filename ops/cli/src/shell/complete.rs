@@ -87,20 +87,17 @@ impl CompletionContext {
         };
         let is_negatable = |(word, _): &Completion| word.ends_with(NEGATABLE_PLACEHOLDER_SUFFIX);
         if prefix.starts_with('!') && offers.iter().any(is_negatable) {
-            let values = offers
-                .iter_mut()
-                .filter(|(word, _)| !word.starts_with(['<', '!']));
-            values.for_each(|(word, _)| word.insert(0, '!'));
+            let words = offers.iter_mut().map(|(word, _)| word);
+            let values = words.filter(|word| !word.starts_with(['<', '!']));
+            values.for_each(|word| word.insert(0, '!'));
         }
         offers.retain(|(word, _)| word.starts_with(&prefix) || word.starts_with('<'));
         offers
     }
 
     async fn next_words(&self, words: &[String]) -> Vec<Completion> {
-        let (top, here) = (
-            Path::default(),
-            self.current_block.clone().unwrap_or_default(),
-        );
+        let top = Path::default();
+        let here = self.current_block.clone().unwrap_or_default();
         let is_known = |word: &str| {
             self.current_block.is_some() && here.branch().keywords().any(|known| known == word)
         };
@@ -146,21 +143,13 @@ impl CompletionContext {
     async fn command_completions(&self, words: &[String]) -> Vec<Completion> {
         let table = ShellCommand::command();
         let parsed = ParsedLine::parse(&table, words);
-        let is_stats = words
-            .first()
-            .is_some_and(|first| "show".starts_with(first.as_str()))
-            && parsed.command.get_name() == "stats";
+        let is_show = |first: &String| "show".starts_with(first.as_str());
+        let is_stats = words.first().is_some_and(is_show) && parsed.command.get_name() == "stats";
         let live = match parsed.pending_option.and_then(clap::Arg::get_long) {
             Some("node") => with_help(fetch_or_default(self.node_names()).await, "A node."),
             Some("id") => fetch_or_default(self.alarm_completions()).await,
-            Some(list @ ("service" | "tenant")) => with_help(
-                self.candidate_tree().await.entry_names(list),
-                "In the configuration.",
-            ),
-            Some("group") => with_help(
-                self.candidate_tree().await.entry_names("redundancy-group"),
-                "In the configuration.",
-            ),
+            Some(list @ ("service" | "tenant")) => self.entry_completions(list).await,
+            Some("group") => self.entry_completions("redundancy-group").await,
             None if parsed.command.get_name() == "acknowledge" => {
                 fetch_or_default(self.alarm_completions()).await
             }
@@ -176,20 +165,22 @@ impl CompletionContext {
         live.into_iter().chain(parsed.completions()).collect()
     }
 
+    async fn entry_completions(&self, list: &str) -> Vec<Completion> {
+        let names = self.candidate_tree().await.entry_names(list);
+        with_help(names, "In the configuration.")
+    }
+
     /// Completions for `show stats`: path segments, label names or label values. The flag is true if `words` are
     /// already a complete selection.
     async fn stats_completions(&self, words: &[String]) -> (Vec<Completion>, bool) {
         let typed: String = words.iter().flat_map(|word| [word, "/"]).collect();
         let next = |metric: Metric| {
-            let table = metric.family.info();
-            let id = format!("{}/{}", table.path, metric.info.name);
+            let info = &metric.info;
+            let id = format!("{}/{}", metric.family.info().path, info.name);
             let rest = id.strip_prefix(&typed)?;
             Some(match rest.split_once('/') {
                 Some((word, _)) => (word.to_owned(), String::new()),
-                None => (
-                    rest.to_owned(),
-                    format!("{} ({})", metric.info.help, metric.info.unit),
-                ),
+                None => (rest.to_owned(), format!("{} ({})", info.help, info.unit)),
             })
         };
         let mut offers: Vec<_> = Metric::all().filter_map(next).collect();
@@ -213,10 +204,8 @@ impl CompletionContext {
                 .collect();
             return (with_help(values, "Current value."), false);
         }
-        offers.extend(with_help(
-            labels.iter().copied(),
-            "Only the series with this value.",
-        ));
+        let help = "Only the series with this value.";
+        offers.extend(with_help(labels.iter().copied(), help));
         (offers, true)
     }
 
@@ -281,26 +270,20 @@ async fn fetch_or_default<T: Default>(call: impl Future<Output = Result<T, Failu
 }
 
 fn with_help(words: impl IntoIterator<Item = impl Into<String>>, help: &str) -> Vec<Completion> {
-    words
-        .into_iter()
-        .map(|word| (word.into(), help.to_owned()))
-        .collect()
+    let words = words.into_iter();
+    words.map(|word| (word.into(), help.to_owned())).collect()
 }
 
 fn child_completions(path: &Path) -> Vec<Completion> {
-    path.branch()
-        .items
-        .iter()
-        .map(|item| (item.name().to_owned(), item.help().to_owned()))
-        .collect()
+    let items = path.branch().items.iter();
+    let completions = items.map(|it| (it.name().to_owned(), it.help().to_owned()));
+    completions.collect()
 }
 
 /// The keywords and configured names that are valid values of a firewall condition or set member.
 fn term_values(kind: TermKind, tree: &Candidate) -> Vec<String> {
-    let mut all = kind
-        .referenced_list()
-        .map(|list| tree.entry_names(list))
-        .unwrap_or_default();
+    let list = kind.referenced_list();
+    let mut all = list.map(|it| tree.entry_names(it)).unwrap_or_default();
     all.extend(kind.keywords().into_iter().map(str::to_owned));
     if kind == TermKind::Addresses {
         let interfaces = tree.entry_names("network-interface");
@@ -332,10 +315,8 @@ fn add_leaf_values(mut offers: Vec<Completion>, leaf: &Leaf, tree: &Candidate) -
             offers.push(offer);
         }
     }
-    let default = leaf
-        .default_value()
-        .map(|it| format!(" Default: {it}."))
-        .unwrap_or_default();
+    let default = leaf.default_value().map(|it| format!(" Default: {it}."));
+    let default = default.unwrap_or_default();
     let values = format!("{} {}", leaf.kind.describe(), leaf.unit);
     offers.push((
         format!("<{}>", values.trim_end()),

@@ -70,10 +70,8 @@ impl Draft {
             let theirs = client.call(request).await?.changes;
             typed.retain(|edit| theirs.iter().any(|change| change.line == edit.to_string()));
         }
-        Ok(typed
-            .iter()
-            .filter_map(|edit| Some((edit.path().clone(), edit.leaf()?)))
-            .collect())
+        let setting = |edit: &Edit| Some((edit.path().clone(), edit.leaf()?));
+        Ok(typed.iter().filter_map(setting).collect())
     }
 
     /// Lists the edits from the base revision to the candidate, and the resulting changes in network access. With
@@ -91,10 +89,8 @@ impl Draft {
             let object = json!({ "base": self.base, "changes": changes.collect::<Vec<_>>() });
             format!("{object}\n")
         } else {
-            changes
-                .iter()
-                .map(|it| it.edit.to_string() + "\n")
-                .collect()
+            let edits = changes.iter().map(|it| &it.edit);
+            edits.map(|it| it.to_string() + "\n").collect()
         };
         if is_reversed {
             return success_message(out);
@@ -152,11 +148,8 @@ impl Shell {
         let problems = config::Problems::from(without_positions.collect::<Vec<_>>());
         let name = Path::new(CANDIDATE_NAME);
         if checked.is_err() {
-            return Ok(validation_failure_output(
-                name,
-                &problems,
-                how.options.json,
-            )?);
+            let json = how.options.json;
+            return Ok(validation_failure_output(name, &problems, json)?);
         }
         let mut request = base_request(&how);
         (request.text, request.base) = (text, Some(draft.base));
@@ -198,10 +191,9 @@ impl Shell {
                 theirs,
             });
             if side == MergeSide::Theirs {
-                merged
-                    .candidate
-                    .apply(&Edit::Set(path, leaf, SECRET_MASK.to_owned()))
-                    .map_err(command_error)?;
+                let keep_theirs = Edit::Set(path, leaf, SECRET_MASK.to_owned());
+                let candidate = &mut merged.candidate;
+                candidate.apply(&keep_theirs).map_err(command_error)?;
             }
         }
         if winner.is_none() && !merged.conflicts.is_empty() {
@@ -234,11 +226,8 @@ impl Shell {
         let words = words.iter().map(String::as_str);
         let words: Vec<_> = words.skip_while(|word| *word == "config").collect();
         let revision = |word: &str| {
-            word.parse().map_err(|_| {
-                command_error(
-                    "compare running with candidate, or two revisions of 'show config history'",
-                )
-            })
+            let usage = "compare running with candidate, or two revisions of 'show config history'";
+            word.parse().map_err(|_| command_error(usage))
         };
         let (old, new) = match words.as_slice() {
             [] | ["running", "candidate"] | ["candidate", "running"] => {

@@ -50,12 +50,9 @@ impl Shell {
         found: Result<ResolvedPath, PathError>,
         line: &ShellLine,
     ) -> LineResult {
-        let ResolvedPath {
-            path,
-            end,
-            tokens_used,
-        } = found?;
-        expect_no_more_words(&path, &end, &line.words, tokens_used)?;
+        let found = found?;
+        expect_no_more_words(&found, &line.words, found.tokens_used)?;
+        let ResolvedPath { path, end, .. } = found;
         let tree = match which {
             "running" => Draft::fetch(&self.socket).await?.candidate,
             "generated" => self.draft().await?.candidate.generated_settings(&path),
@@ -98,22 +95,22 @@ impl Shell {
         words: &[String],
         first: usize,
     ) -> LineResult {
-        let ResolvedPath {
-            path,
-            end,
-            tokens_used,
-        } = resolve_path(&from, words, first)?;
-        let value = |what: &str| match words.get(tokens_used..).unwrap_or_default() {
+        let found = resolve_path(&from, words, first)?;
+        if matches!(found.end, PathEnd::Block | PathEnd::List(..)) {
+            expect_block(&found, words)?;
+        }
+        let (path, used) = (found.path, found.tokens_used);
+        let value = |what: &str| match words.get(used..).unwrap_or_default() {
             [value] => Ok(value.clone()),
-            [] => Err(error_at(tokens_used, format!("missing value: {what}"))),
+            [] => Err(error_at(used, format!("missing value: {what}"))),
             _ => Err(error_at(
-                tokens_used + 1,
+                used + 1,
                 "expected one value; quote a value that contains spaces",
             )),
         };
-        match end {
+        match found.end {
             PathEnd::Leaf(leaf) => {
-                let value = match words.get(tokens_used..) {
+                let value = match words.get(used..) {
                     Some([number, unit])
                         if let Some(value) = leaf.convert_quantity(number, unit) =>
                     {
@@ -123,32 +120,26 @@ impl Shell {
                 };
                 // A hidden secret pasted from `show config` keeps the existing value.
                 if !(leaf.kind.is_secret() && value == config::secrets::SECRET_MASK) {
-                    PathError::check(leaf, &value, tokens_used)?;
+                    PathError::check(leaf, &value, used)?;
                 } else if !self.draft().await?.candidate.values(&path, leaf).is_empty() {
                     return success_message("");
                 }
                 self.apply(&Edit::Set(path, leaf, value)).await
             }
             PathEnd::Key(index) => {
-                let own = path
-                    .steps()
-                    .last()
-                    .and_then(|step| step.branch.keys.get(index).zip(step.keys.get(index)));
+                let step = path.steps().last();
+                let own =
+                    step.and_then(|step| step.branch.keys.get(index).zip(step.keys.get(index)));
                 if let Some((leaf, own)) = own
                     && leaf.standard_spelling(&value(own)?) != *own
                 {
                     let reason =
                         format!("this entry is {own}: clone it and delete it to rename it");
-                    return Err(PathError {
-                        token_index: tokens_used,
-                        reason,
-                    }
-                    .into());
+                    return Err(error_at(used, reason).into());
                 }
                 self.apply(&Edit::Create(path)).await
             }
             PathEnd::Block | PathEnd::List(..) => {
-                expect_block(&path, &end, words, tokens_used)?;
                 self.apply(&Edit::Create(path.clone())).await?;
                 self.block_stack.push(path.without_values());
                 success_message("")
@@ -157,24 +148,20 @@ impl Shell {
     }
 
     pub(super) async fn delete(&mut self, words: &[String]) -> LineResult {
-        let ResolvedPath {
-            path,
-            end,
-            tokens_used,
-        } = self.resolve_operand(words)?;
-        if let PathEnd::Leaf(leaf) = end {
-            expect_no_more_words(&path, &end, words, tokens_used + 1)?;
-            return self
-                .apply(&Edit::Unset(path, leaf, words.get(tokens_used).cloned()))
-                .await;
+        let found = self.resolve_operand(words)?;
+        let (path, used) = (&found.path, found.tokens_used);
+        if let PathEnd::Leaf(leaf) = found.end {
+            expect_no_more_words(&found, words, used + 1)?;
+            let value = words.get(used).cloned();
+            return self.apply(&Edit::Unset(found.path, leaf, value)).await;
         }
-        expect_block(&path, &end, words, tokens_used)?;
-        if tokens_used == 1 {
-            return Err(PathError::unknown(words, tokens_used, path.branch().keywords()).into());
+        expect_block(&found, words)?;
+        if used == 1 {
+            return Err(PathError::unknown(words, used, path.branch().keywords()).into());
         }
         self.apply(&Edit::Delete(path.clone())).await?;
         // Leave any entered block that was deleted.
-        self.block_stack.retain(|entered| !entered.is_within(&path));
+        self.block_stack.retain(|entered| !entered.is_within(path));
         success_message("")
     }
 
@@ -221,20 +208,15 @@ impl Shell {
     }
 
     pub(super) async fn override_generated(&mut self, words: &[String]) -> LineResult {
-        let ResolvedPath {
-            path,
-            end,
-            tokens_used,
-        } = self.resolve_operand(words)?;
-        expect_block(&path, &end, words, tokens_used)?;
-        let typed = self.draft().await?.candidate.override_generated(&path);
+        let found = self.resolve_operand(words)?;
+        expect_block(&found, words)?;
+        let candidate = &mut self.draft().await?.candidate;
+        let typed = candidate.override_generated(&found.path);
         if typed.is_empty() {
             return Err(command_error(NOTHING_GENERATED_MSG));
         }
-        let lines: String = typed
-            .iter()
-            .flat_map(|it| ["  ".to_owned(), it.to_string(), "\n".to_owned()])
-            .collect();
+        let lines = typed.iter().map(|it| format!("  {it}\n"));
+        let lines = lines.collect::<Vec<_>>().concat();
         success_message(format!(
             "Copied to the candidate. These entries override their neighborhoods until you delete them:\n{lines}"
         ))
@@ -297,34 +279,28 @@ fn error_at(token_index: usize, reason: impl Into<String>) -> PathError {
 }
 
 fn expect_no_more_words(
-    path: &Path,
-    end: &PathEnd,
+    found: &ResolvedPath,
     words: &[String],
     used: usize,
 ) -> Result<(), PathError> {
     if used >= words.len() {
         return Ok(());
     }
-    let is_block = matches!(end, PathEnd::Block);
-    let known: Vec<_> = path.branch().keywords().filter(|_| is_block).collect();
+    let is_block = matches!(found.end, PathEnd::Block);
+    let keywords = found.path.branch().keywords();
+    let known: Vec<_> = keywords.filter(|_| is_block).collect();
     Err(PathError::unknown(words, used, known))
 }
 
 /// Fails unless `words` name exactly one block, with all its keys and no trailing words.
-fn expect_block(
-    path: &Path,
-    end: &PathEnd,
-    words: &[String],
-    used: usize,
-) -> Result<(), PathError> {
-    match end {
-        PathEnd::Block => expect_no_more_words(path, end, words, used),
+fn expect_block(found: &ResolvedPath, words: &[String]) -> Result<(), PathError> {
+    let used = found.tokens_used;
+    match &found.end {
+        PathEnd::Block => expect_no_more_words(found, words, used),
         PathEnd::List(list, keys) => {
             let key = list.keys.get(keys.len()).map_or("key", |key| key.name);
-            Err(error_at(
-                used,
-                format!("the {key} of the {} is missing", list.name),
-            ))
+            let reason = format!("the {key} of the {} is missing", list.name);
+            Err(error_at(used, reason))
         }
         PathEnd::Leaf(_) | PathEnd::Key(_) => Err(error_at(
             used - 1,
@@ -334,12 +310,10 @@ fn expect_block(
 }
 
 fn expect_list_entry(found: &ResolvedPath) -> Result<(), PathError> {
-    expect_block(&found.path, &found.end, &[], found.tokens_used)?;
+    expect_block(found, &[])?;
     if found.path.branch().keys.is_empty() {
-        return Err(error_at(
-            found.tokens_used,
-            "expected a list entry, such as: service web",
-        ));
+        let reason = "expected a list entry, such as: service web";
+        return Err(error_at(found.tokens_used, reason));
     }
     Ok(())
 }
@@ -355,20 +329,15 @@ fn parse_sibling_keys(
     let keys = words.get(first..).unwrap_or_default();
     if leaves.len() != keys.len() {
         let names: Vec<_> = leaves.iter().map(|leaf| leaf.name).collect();
-        return Err(error_at(
-            first,
-            format!("expected the {} of the other entry", names.join(" and ")),
-        )
-        .into());
+        let reason = format!("expected the {} of the other entry", names.join(" and "));
+        return Err(error_at(first, reason).into());
     }
+    let mut spelled = Vec::new();
     for ((leaf, key), index) in leaves.iter().zip(keys).zip(first..) {
         PathError::check(leaf, key, index)?;
+        spelled.push(leaf.standard_spelling(key).into_owned());
     }
-    Ok(leaves
-        .iter()
-        .zip(keys)
-        .map(|(leaf, key)| leaf.standard_spelling(key).into_owned())
-        .collect())
+    Ok(spelled)
 }
 
 fn format_leaf_values(leaf: &Leaf, typed: &[String]) -> String {

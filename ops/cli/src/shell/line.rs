@@ -70,10 +70,8 @@ pub(super) fn split_segments(text: &str) -> Result<Segments, (usize, String)> {
     for (word, column) in words {
         let column = wide(column);
         // A quoted `|` is an ordinary word.
-        match word
-            .strip_prefix('|')
-            .filter(|_| letters.get(column - 1) == Some(&'|'))
-        {
+        let is_unquoted = |_: &&str| letters.get(column - 1) == Some(&'|');
+        match word.strip_prefix('|').filter(is_unquoted) {
             Some(rest) => {
                 groups.push(std::mem::take(&mut group));
                 group.extend((!rest.is_empty()).then(|| (rest.to_owned(), column + 1)));
@@ -103,17 +101,12 @@ impl ShellLine {
         let mut pipes = Vec::new();
         for group in groups {
             let (words, columns): (Vec<_>, Vec<_>) = group.into_iter().unzip();
-            let locate = |it: PathError| {
-                (
-                    columns.get(it.token_index).copied().unwrap_or(end),
-                    it.reason,
-                )
-            };
+            let column = |index: usize| columns.get(index).copied().unwrap_or(end);
+            let locate = |it: PathError| (column(it.token_index), it.reason);
             pipes.push(OutputPipe::parse(&words).map_err(locate)?);
         }
-        let is_show = words
-            .first()
-            .is_some_and(|it| it.eq_ignore_ascii_case("show"));
+        let verb = words.first();
+        let is_show = verb.is_some_and(|it| it.eq_ignore_ascii_case("show"));
         if let [_, .., word, seconds] = words.as_slice()
             && is_show
             && ["watch", "--watch", "repeat"].contains(&word.to_ascii_lowercase().as_str())
@@ -129,11 +122,7 @@ impl ShellLine {
         if is_bare && words.len() > 1 && words.pop_if(|word| word == "--json").is_some() {
             pipes.insert(0, OutputPipe::Json);
         }
-        if !is_show
-            && pipes
-                .iter()
-                .any(|pipe| matches!(pipe, OutputPipe::Repeat(_)))
-        {
+        if !is_show && pipes.iter().any(|it| matches!(it, OutputPipe::Repeat(_))) {
             let column = columns.first().copied().unwrap_or(1);
             return Err((column, "only show can be repeated".to_owned()));
         }
@@ -154,14 +143,11 @@ impl ShellLine {
     }
 
     pub(super) fn wants_json(&self) -> bool {
-        self.pipes
-            .iter()
-            .any(|pipe| matches!(pipe, OutputPipe::Json))
+        self.pipes.iter().any(|it| matches!(it, OutputPipe::Json))
     }
 
     pub(super) fn uses_pager(&self) -> bool {
-        let disables =
-            |pipe: &OutputPipe| matches!(pipe, OutputPipe::NoMore | OutputPipe::Repeat(_));
+        let disables = |it: &OutputPipe| matches!(it, OutputPipe::NoMore | OutputPipe::Repeat(_));
         !self.pipes.iter().any(disables)
     }
 
@@ -177,15 +163,9 @@ impl ShellLine {
 
     /// Whether a pipe filters, counts, tails or saves the output, so that tables must not be truncated.
     pub(super) fn needs_all_rows(&self) -> bool {
-        self.pipes.iter().any(|pipe| {
-            matches!(
-                pipe,
-                OutputPipe::Filter(..)
-                    | OutputPipe::Count
-                    | OutputPipe::Last(_)
-                    | OutputPipe::Save(_)
-            )
-        })
+        use OutputPipe::{Count, Filter, Last, Save};
+        let reads_all = |it: &OutputPipe| matches!(it, Filter(..) | Count | Last(_) | Save(_));
+        self.pipes.iter().any(reads_all)
     }
 
     /// Applies the line's pipes to the output in `done`.
@@ -241,14 +221,12 @@ impl OutputPipe {
             token_index: words.len().saturating_sub(1).max(1),
             reason: reason.to_owned(),
         };
-        let lines = |count: &str| {
-            count
-                .parse()
-                .map_err(|_| wrong("expected a number of lines"))
-        };
+        let not_a_count = |_| wrong("expected a number of lines");
+        let lines = |count: &str| count.parse::<usize>().map_err(not_a_count);
         let name = words.first().map(|it| it.to_ascii_lowercase());
         let plain = name.iter().chain(words.iter().skip(1));
         let plain: Vec<_> = plain.map(String::as_str).collect();
+        let known = PIPE_COMMANDS.map(|(name, _)| name);
         match plain.as_slice() {
             [name @ ("grep" | "match" | "except"), flags @ .., pattern]
                 if flags.iter().all(|it| ["-i", "-v"].contains(it)) =>
@@ -273,14 +251,10 @@ impl OutputPipe {
             [name @ ("count" | "json" | "no-more"), ..] => {
                 Err(wrong(&format!("{name} takes no arguments")))
             }
-            [name, ..] if PIPE_COMMANDS.iter().any(|(known, _)| known == name) => Err(wrong(
-                &format!("{name} takes one argument; quote it if it contains spaces"),
-            )),
-            _ => Err(PathError::unknown(
-                words,
-                0,
-                PIPE_COMMANDS.map(|(name, _)| name),
-            )),
+            [name, ..] if known.contains(name) => Err(wrong(&format!(
+                "{name} takes one argument; quote it if it contains spaces"
+            ))),
+            _ => Err(PathError::unknown(words, 0, known)),
         }
     }
 }

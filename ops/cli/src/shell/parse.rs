@@ -56,9 +56,8 @@ impl<'a> ParsedLine<'a> {
     /// The option that `word` names, with or without dashes.
     fn find_option(&self, word: &str) -> Option<&'a Arg> {
         let name = Some(word.trim_start_matches("--"));
-        self.command
-            .get_arguments()
-            .find(|it| it.get_long() == name)
+        let mut arguments = self.command.get_arguments();
+        arguments.find(|it| it.get_long() == name)
     }
 
     fn next_positional(&self) -> Option<&'a Arg> {
@@ -92,18 +91,13 @@ impl<'a> ParsedLine<'a> {
             .filter(|it| it.get_name().starts_with(word) && it.get_name() != "help")
             .collect();
         if matches.is_empty() {
-            matches.extend(all().filter(|it| {
-                it.get_visible_aliases()
-                    .any(|alias| alias.starts_with(word))
-            }));
+            let has_alias = |it: &&Command| it.get_visible_aliases().any(|it| it.starts_with(word));
+            matches.extend(all().filter(has_alias));
         }
-        let only = matches
-            .pop()
-            .filter(|_| matches.is_empty() && !word.is_empty());
-        self.command
-            .find_subcommand(word)
-            .or(only)
-            .filter(|_| self.operands.is_empty())
+        let is_unique = matches.len() == 1 && !word.is_empty();
+        let only = matches.pop().filter(|_| is_unique);
+        let found = self.command.find_subcommand(word).or(only);
+        found.filter(|_| self.operands.is_empty())
     }
 
     /// Whether `word` is the next positional argument although an option has the same name, such as `node`.
@@ -112,10 +106,8 @@ impl<'a> ParsedLine<'a> {
             let values = self.next_positional().map(Arg::get_possible_values);
             return values.iter().flatten().any(|it| it.get_name() == word);
         }
-        let (so_far, tables) = (
-            self.operands.join("/"),
-            MetricFamily::ALL.map(MetricFamily::info),
-        );
+        let so_far = self.operands.join("/");
+        let tables = MetricFamily::ALL.map(MetricFamily::info);
         let is_family = |path: &str| tables.iter().any(|it| it.path == path);
         let last = self.operands.last().map_or("", String::as_str);
         // A metric path may end in the name of a label, as `ha link` does.
@@ -147,16 +139,12 @@ impl<'a> ParsedLine<'a> {
     ) -> PathError {
         let unknown = |parsed: &ParsedLine<'_>, index| {
             let known = parsed.completions();
-            PathError::unknown(
-                words,
-                index,
-                known.iter().map(|(token_index, _)| token_index.as_str()),
-            )
+            PathError::unknown(words, index, known.iter().map(|(word, _)| word.as_str()))
         };
-        let unexpected = words.iter().enumerate().find_map(|(index, token_index)| {
+        let unexpected = words.iter().enumerate().find_map(|(index, word)| {
             let [before, with] = [index, index + 1]
                 .map(|end| ParsedLine::parse(table, words.get(..end).unwrap_or_default()));
-            (with.operands.len() > before.operands.len() && !before.accepts_operand(token_index))
+            (with.operands.len() > before.operands.len() && !before.accepts_operand(word))
                 .then(|| unknown(&before, index))
         });
         let is_missing = [
@@ -172,18 +160,14 @@ impl<'a> ParsedLine<'a> {
         let blamed = kinds
             .into_iter()
             .find_map(|kind| Some(error.get(kind)?.to_string()));
-        let token_index = self
-            .arguments
-            .iter()
-            .rposition(|it| Some(it) == blamed.as_ref())
-            .unwrap_or(words.len());
+        let is_blamed = |it: &String| Some(it) == blamed.as_ref();
+        let position = self.arguments.iter().rposition(is_blamed);
         let text = error.render().to_string();
         let paragraph = text.split("\n\n").next().unwrap_or_default();
         let reason = paragraph.trim_start_matches("error: ").split_whitespace();
-        let reason = reason.collect::<Vec<_>>().join(" ").replace("--", "");
         PathError {
-            token_index,
-            reason,
+            token_index: position.unwrap_or(words.len()),
+            reason: reason.collect::<Vec<_>>().join(" ").replace("--", ""),
         }
     }
 
@@ -194,12 +178,11 @@ impl<'a> ParsedLine<'a> {
         };
         let values = |arg: &Arg| {
             let values = arg.get_possible_values().into_iter();
-            let values: Vec<_> = values
-                .map(|it| {
-                    let text = help(it.get_help().or(arg.get_help()));
-                    (it.get_name().to_owned(), text)
-                })
-                .collect();
+            let values = values.map(|it| {
+                let text = help(it.get_help().or(arg.get_help()));
+                (it.get_name().to_owned(), text)
+            });
+            let values: Vec<_> = values.collect();
             let name = arg
                 .get_value_names()
                 .and_then(<[_]>::first)
@@ -217,13 +200,10 @@ impl<'a> ParsedLine<'a> {
         let inner = inner.filter(|_| self.operands.is_empty());
         let inner = inner.map(|it| (it.get_name().to_owned(), help(it.get_about())));
         let operand = self.next_positional().into_iter().flat_map(values);
-        let options = self
-            .command
-            .get_arguments()
-            .filter_map(|arg| Some((arg.get_long()?.to_owned(), help(arg.get_help()))));
-        inner
-            .chain(operand)
-            .chain(options.filter(|(name, _)| !["socket", "json", "help"].contains(&name.as_str())))
-            .collect()
+        let option = |arg: &Arg| Some((arg.get_long()?.to_owned(), help(arg.get_help())));
+        let options = self.command.get_arguments().filter_map(option);
+        let shown =
+            options.filter(|(name, _)| !["socket", "json", "help"].contains(&name.as_str()));
+        inner.chain(operand).chain(shown).collect()
     }
 }

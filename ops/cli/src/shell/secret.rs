@@ -41,23 +41,19 @@ impl Shell {
 /// The path of an entry in `access-management`. An error points to the third word of the line, which is the name.
 fn access_path(list: &str, name: &str) -> Result<Path, LineError> {
     let words = ["authority", "access-management", list, name].map(str::to_owned);
-    let resolved = Path::default().follow(&words);
-    Ok(resolved
-        .map_err(|it| PathError {
-            token_index: 2,
-            ..it
-        })?
-        .path)
+    let at_name = |it| PathError {
+        token_index: 2,
+        ..it
+    };
+    Ok(Path::default().follow(&words).map_err(at_name)?.path)
 }
 
 /// Prompts for a line without echo. If standard input is not a terminal, reads its next line.
 #[expect(clippy::wildcard_enum_match_arm, reason = "all other keys are ignored")]
 pub(crate) fn read_hidden_line(prompt: &str) -> io::Result<String> {
     if !io::stdin().is_terminal() {
-        return io::stdin()
-            .lines()
-            .next()
-            .unwrap_or_else(|| Err(io::Error::other("expected a password on the next line")));
+        let missing = || Err(io::Error::other("expected a password on the next line"));
+        return io::stdin().lines().next().unwrap_or_else(missing);
     }
     let (raw, mut typed) = (RawModeGuard::enable()?, String::new());
     eprint!("{prompt}");

@@ -1,6 +1,7 @@
 //! Terminal front end of the shell: line editor, completion, history and pager.
 
 use std::borrow::Cow;
+use std::fs;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -34,9 +35,8 @@ pub(super) async fn run_interactive(shell: &mut Shell) -> Result<(), Failure> {
     println!("Tab completes; a trailing ? lists the possible completions.");
     let (mut editor, mut history) = (new_line_editor(), History::load());
     for line in &history.lines {
-        let _best_effort = editor
-            .history_mut()
-            .save(HistoryItem::from_command_line(line));
+        let item = HistoryItem::from_command_line(line);
+        let _best_effort = editor.history_mut().save(item);
     }
     while !shell.should_exit {
         editor = editor.with_completer(Box::new(shell.completion_context()));
@@ -108,10 +108,8 @@ fn new_line_editor() -> Reedline {
 
 /// Prints `page` one screen at a time, and waits for a key between screens.
 fn print_paged(page: &CliOutput) -> Result<(), Failure> {
-    let (columns, rows) = terminal::size()
-        .ok()
-        .filter(|(columns, rows)| *columns > 0 && *rows > 1)
-        .unwrap_or((80, 24));
+    let size = terminal::size().ok().filter(|it| it.0 > 0 && it.1 > 1);
+    let (columns, rows) = size.unwrap_or((80, 24));
     let screen = usize::from(rows) - 1;
     let (mut rows_left, mut out) = (screen, io::stdout());
     for line in fit_to_width(&escape_controls(&page.out), columns.into()).lines() {
@@ -124,11 +122,8 @@ fn print_paged(page: &CliOutput) -> Result<(), Failure> {
             if matches!(key.code, KeyCode::Char('q' | 'c') | KeyCode::Esc) {
                 break;
             }
-            rows_left = if key.code == KeyCode::Enter {
-                height
-            } else {
-                screen
-            };
+            let is_one_line = key.code == KeyCode::Enter;
+            rows_left = if is_one_line { height } else { screen };
         }
         writeln!(out, "{line}")?;
         rows_left = rows_left.saturating_sub(height);
@@ -172,19 +167,15 @@ impl Completer for CompletionContext {
         };
         let offers = std::thread::scope(|scope| scope.spawn(fetch).join());
         let offers = offers.ok().flatten().unwrap_or_default();
-        let start = text
-            .trim_end_matches(|c: char| !c.is_whitespace() && c != '|')
-            .len();
+        let before_word = text.trim_end_matches(|c: char| !c.is_whitespace() && c != '|');
         let suggestion = |(word, help): (String, String)| Suggestion {
             value: config::quote(&word),
             description: Some(help),
-            span: Span::new(start, text.len()),
+            span: Span::new(before_word.len(), text.len()),
             append_whitespace: true,
             ..Suggestion::default()
         };
-        let words = offers
-            .into_iter()
-            .filter(|(word, _)| !word.starts_with('<'));
+        let words = offers.into_iter().filter(|(it, _)| !it.starts_with('<'));
         CompletionResult::fresh(words.map(suggestion).collect::<Vec<_>>())
     }
 }
@@ -222,14 +213,10 @@ struct History {
 impl History {
     fn load() -> Self {
         let file = std::env::home_dir().map(|home| home.join(".tandem_history"));
-        let text = file
-            .as_ref()
-            .and_then(|file| std::fs::read_to_string(file).ok())
-            .unwrap_or_default();
-        Self {
-            file,
-            lines: text.lines().map(str::to_owned).collect(),
-        }
+        let text = file.as_ref().and_then(|it| fs::read_to_string(it).ok());
+        let text = text.unwrap_or_default();
+        let lines = text.lines().map(str::to_owned).collect();
+        Self { file, lines }
     }
 
     fn add(&mut self, line: &str) {

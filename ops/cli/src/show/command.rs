@@ -19,7 +19,10 @@ use crate::args::{
     ShowOptions, StatsArgs, SystemArgs, SystemView, UtilizationView, VrrpArgs,
 };
 use crate::failure::Failure;
-use crate::view::{self, PartialView};
+use crate::view::{
+    self, PartialView, bgp_summary, igmp_tables, mroute_table, ospf_neighbors, pim_tables,
+    processes_table, system_summary,
+};
 
 /// Show the state of a running node.
 #[derive(Clone, Debug, Subcommand)]
@@ -302,7 +305,7 @@ impl ShowCommand {
                 } else {
                     view::alarms_table
                 };
-                query.show_as(request, part).await
+                query.render(request, part).await
             }
             Self::Events(args) => {
                 let part = if args.topic.as_deref() == Some("alarm") {
@@ -311,15 +314,13 @@ impl ShowCommand {
                     view::events_table
                 };
                 let since_ms = requests::ago_ms(args.since, &query.client).await?;
-                query
-                    .show_as(requests::events_request(args, since_ms), part)
-                    .await
+                let request = requests::events_request(args, since_ms);
+                query.render(request, part).await
             }
             Self::Metrics(_) => query.show(ShowRetentionRequest {}).await,
             Self::Config(args) if args.part.as_deref() == Some("version") => {
-                query
-                    .show_as(requests::config_request(args), view::config_version)
-                    .await
+                let request = requests::config_request(args);
+                query.render(request, view::config_version).await
             }
             Self::Config(args) if args.part.is_some() => {
                 query.show(ShowConfigHistoryRequest {}).await
@@ -329,11 +330,7 @@ impl ShowCommand {
                 query.show(ShowStatsRequest { words }).await
             }
             Self::System(args) => match &args.view {
-                None => {
-                    query
-                        .show_as(ShowVersionRequest {}, view::system_summary)
-                        .await
-                }
+                None => query.render(ShowVersionRequest {}, system_summary).await,
                 Some(SystemView::Version(_)) => query.show(ShowVersionRequest {}).await,
                 Some(SystemView::Connectivity { part, .. }) => {
                     let part = if part.is_some() {
@@ -341,23 +338,19 @@ impl ShowCommand {
                     } else {
                         view::connectivity_table
                     };
-                    query.show_as(ShowHaRequest {}, part).await
+                    query.render(ShowHaRequest {}, part).await
                 }
                 Some(SystemView::Processes(_)) => {
-                    query
-                        .show_as(ShowRoutingRequest {}, view::processes_table)
-                        .await
+                    query.render(ShowRoutingRequest {}, processes_table).await
                 }
                 Some(SystemView::Utilization(asked)) => {
-                    let part = if matches!(
-                        asked,
-                        UtilizationView::SessionProcessors { detail: None, .. }
-                    ) {
-                        view::utilization_table
-                    } else {
-                        view::utilization_detail
-                    };
-                    query.show_as(ShowProcessorsRequest {}, part).await
+                    let part =
+                        if let UtilizationView::SessionProcessors { detail: None, .. } = asked {
+                            view::utilization_table
+                        } else {
+                            view::utilization_detail
+                        };
+                    query.render(ShowProcessorsRequest {}, part).await
                 }
             },
             Self::DeviceInterface(args) => {
@@ -372,7 +365,7 @@ impl ShowCommand {
             }
             Self::NetworkInterface(_) => {
                 query
-                    .show_as(ShowInterfacesRequest {}, view::network_interfaces)
+                    .render(ShowInterfacesRequest {}, view::network_interfaces)
                     .await
             }
             Self::Sessions(args) if let Some(id) = &args.by_id => {
@@ -414,28 +407,19 @@ impl ShowCommand {
                 } else {
                     view::top_sessions
                 };
-                query.show_as(request, part).await
+                query.render(request, part).await
             }
             Self::Sessions(args) => query.show(requests::sessions_request(args)).await,
             Self::Cluster(_) => query.show(ShowClusterRequest {}).await,
             Self::Fib(args) => query.show(requests::fib_request(args)).await,
             Self::Rib(args) if args.part == Some(RibPart::Summary) => {
-                query
-                    .show_as(requests::rib_request(args), view::rib_summary)
-                    .await
+                let request = requests::rib_request(args);
+                query.render(request, view::rib_summary).await
             }
             Self::Rib(args) => query.show(requests::rib_request(args)).await,
             Self::Routing(_) => query.show(ShowRoutingRequest {}).await,
-            Self::Bgp(_) => {
-                query
-                    .show_as(ShowRoutingRequest {}, view::bgp_summary)
-                    .await
-            }
-            Self::Ospf(_) => {
-                query
-                    .show_as(ShowRoutingRequest {}, view::ospf_neighbors)
-                    .await
-            }
+            Self::Bgp(_) => query.render(ShowRoutingRequest {}, bgp_summary).await,
+            Self::Ospf(_) => query.render(ShowRoutingRequest {}, ospf_neighbors).await,
             Self::Drops(args) if args.part.is_some() => {
                 let request = ShowRecentDropsRequest {
                     limit: 0,
@@ -447,21 +431,9 @@ impl ShowCommand {
             Self::Drops(_) => query.show(ShowDropsRequest {}).await,
             Self::Config(args) => query.show(requests::config_request(args)).await,
             Self::Dhcp(_) => query.show(ShowDhcpRequest {}).await,
-            Self::Igmp(_) => {
-                query
-                    .show_as(ShowMulticastRequest {}, view::igmp_tables)
-                    .await
-            }
-            Self::Pim(_) => {
-                query
-                    .show_as(ShowMulticastRequest {}, view::pim_tables)
-                    .await
-            }
-            Self::Mroute(_) => {
-                query
-                    .show_as(ShowMulticastRequest {}, view::mroute_table)
-                    .await
-            }
+            Self::Igmp(_) => query.render(ShowMulticastRequest {}, igmp_tables).await,
+            Self::Pim(_) => query.render(ShowMulticastRequest {}, pim_tables).await,
+            Self::Mroute(_) => query.render(ShowMulticastRequest {}, mroute_table).await,
             Self::Neighbors(_) => query.show(ShowNeighborsRequest {}).await,
             Self::Processors(_) => query.show(ShowProcessorsRequest {}).await,
             Self::Platform(_) => query.show(ShowPlatformRequest {}).await,

@@ -38,9 +38,8 @@ pub(super) fn rib_request(args: &RibArgs) -> ShowRibRequest {
 }
 
 pub(super) fn config_request(args: &ConfigArgs) -> ShowConfigRequest {
-    ShowConfigRequest {
-        candidate: args.candidate.clone(),
-    }
+    let candidate = args.candidate.clone();
+    ShowConfigRequest { candidate }
 }
 
 pub(super) fn sessions_request(args: &SessionsArgs) -> ShowSessionsRequest {

@@ -43,10 +43,8 @@ pub(super) fn render_screen(
     lines.extend(sample.events.events.iter().rev().map(event_line));
     lines.resize(height, String::new());
     lines.push(footer.to_owned());
-    lines
-        .iter()
-        .map(|line| truncate(line.trim_end(), width))
-        .collect()
+    let fit = |line: &String| truncate(line.trim_end(), width);
+    lines.iter().map(fit).collect()
 }
 
 fn event_line(event: &Event) -> String {
@@ -86,15 +84,10 @@ fn node_pane(
         or_unknown(stat.map(|it| format_metric_value(it.value.round())))
     };
     let title = format!("── {}: {} ", node.ha.node, node.ha.role);
-    let mut lines = vec![
-        format!("{title:─<width$}"),
-        format!(
-            "Sessions {}  +{}/s  lag {} ms",
-            stat("session-count"),
-            stat("session-arrival-rate"),
-            node.ha.session_lag_ms
-        ),
-    ];
+    let (count, rate) = (stat("session-count"), stat("session-arrival-rate"));
+    let lag = node.ha.session_lag_ms;
+    let sessions = format!("Sessions {count}  +{rate}/s  lag {lag} ms");
+    let mut lines = vec![format!("{title:─<width$}"), sessions];
     let all = &node.processors.processors;
     let shown = all.iter().take(threads);
     lines.extend(shown.map(|it| thread_load_line(it, width)));
@@ -144,11 +137,9 @@ fn thread_load_line(processor: &Processor, width: usize) -> String {
     };
     let percent = or_unknown(processor.utilization_percent.map(|it| format!("{it:.0}")));
     let number = processor.thread.rsplit('-').next().unwrap_or_default();
-    format!(
-        "{number} [{}] {percent:>3} %  queue {}",
-        (0..cells).map(cell).collect::<String>(),
-        abbreviate_count(processor.queue_depth)
-    )
+    let bar: String = (0..cells).map(cell).collect();
+    let queue = abbreviate_count(processor.queue_depth);
+    format!("{number} [{bar}] {percent:>3} %  queue {queue}")
 }
 
 /// Abbreviates a count with an SI prefix: `999`, `1.0k`, `12.3M`.
@@ -164,8 +155,6 @@ fn truncate(line: &str, width: usize) -> String {
     if line.chars().count() <= width {
         return line.to_owned();
     }
-    line.chars()
-        .take(width.saturating_sub(1))
-        .chain(['…'])
-        .collect()
+    let kept = line.chars().take(width.saturating_sub(1));
+    kept.chain(['…']).collect()
 }

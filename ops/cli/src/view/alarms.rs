@@ -103,10 +103,8 @@ fn surround(prefix: &str, text: Option<&String>, suffix: &str) -> String {
 
 impl View for AcknowledgeAlarmsReply {
     fn render_body(&self, _: ViewOptions) -> String {
-        format!(
-            "Acknowledged: {}. An alarm stays active until its cause clears.\n",
-            self.ids.join(", ")
-        )
+        let ids = self.ids.join(", ");
+        format!("Acknowledged: {ids}. An alarm stays active until its cause clears.\n")
     }
 }
 
@@ -115,10 +113,8 @@ fn truncation_note(reply: &EventsReply) -> String {
     if shown >= reply.matched {
         return String::new();
     }
-    format!(
-        "The newest {shown} of {} are shown: use --rows all for the rest\n",
-        reply.matched
-    )
+    let matched = reply.matched;
+    format!("The newest {shown} of {matched} are shown: use --rows all for the rest\n")
 }
 
 /// Wraps `text` between words at `MESSAGE_WIDTH` characters.

@@ -26,8 +26,8 @@ impl View for ClusterReply {
             body.push_str(&quorum_lines(quorum));
         }
         if !self.survivals.is_empty() {
-            body =
-                body + "\nForced quorums\n" + &forced_quorums_table(&self.survivals, options.rows);
+            body += "\nForced quorums\n";
+            body += &forced_quorums_table(&self.survivals, options.rows);
         }
         if !self.candidates.is_empty() {
             body = body + "\nCandidates\n" + &candidates_table(&self.candidates, options.rows);
@@ -37,10 +37,8 @@ impl View for ClusterReply {
 }
 
 fn quorum_lines(quorum: &QuorumView) -> String {
-    let mut lines = format!(
-        "\nQuorum-loss policy: {}. State: {}\n",
-        quorum.without_quorum, quorum.state
-    );
+    let (policy, state) = (&quorum.without_quorum, &quorum.state);
+    let mut lines = format!("\nQuorum-loss policy: {policy}. State: {state}\n");
     for reason in &quorum.reasons {
         lines = lines + "  " + reason + "\n";
     }
@@ -48,9 +46,7 @@ fn quorum_lines(quorum: &QuorumView) -> String {
 }
 
 fn members_table(groups: &[RaftGroup], rows: RowLimit) -> String {
-    let members = groups
-        .iter()
-        .flat_map(|group| repeat(group).zip(&group.members));
+    let members = groups.iter().flat_map(|it| repeat(it).zip(&it.members));
     TableBuilder::new(members)
         .column("Group", |(group, _)| &group.name)
         .column("Member", |(_, it)| format!("{} ({})", it.name, it.id))
@@ -64,6 +60,7 @@ fn members_table(groups: &[RaftGroup], rows: RowLimit) -> String {
 }
 
 fn forced_quorums_table(all: &[Survival], rows: RowLimit) -> String {
+    let outcome = |gave_way| if gave_way { "superseded" } else { "retained" };
     TableBuilder::new(all)
         .column("Generation", |it| it.generation)
         .column("Bootstrap node", |it| &it.founder)
@@ -71,13 +68,7 @@ fn forced_quorums_table(all: &[Survival], rows: RowLimit) -> String {
         .column("By", |it| &it.by)
         .column("Started", |it| format_date(it.at_unix_ms))
         .column("Revision", |it| it.revision)
-        .column("Outcome", |it| {
-            if it.gave_way {
-                "superseded"
-            } else {
-                "retained"
-            }
-        })
+        .column("Outcome", |it| outcome(it.gave_way))
         .render(rows)
 }
 

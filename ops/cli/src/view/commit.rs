@@ -20,15 +20,12 @@ impl View for CommitConfigReply {
             ]
             .concat();
         }
+        let (revision, base, node) = (self.revision, self.base, &self.node);
         if self.outcome == "valid" {
-            let restart = self
-                .after_restart
-                .iter()
-                .flat_map(|what| ["Requires a restart: ", what, ".\n"]);
-            let verdict = format!(
-                "The configuration is valid, based on {}. Nothing was committed.\n",
-                self.base
-            );
+            let restart = self.after_restart.iter();
+            let restart = restart.flat_map(|what| ["Requires a restart: ", what, ".\n"]);
+            let verdict =
+                format!("The configuration is valid, based on {base}. Nothing was committed.\n");
             return [commit_preview(self), restart.collect(), verdict].concat();
         }
         let runs = if self.in_force {
@@ -37,8 +34,7 @@ impl View for CommitConfigReply {
             "has not applied it yet: check its log and `tandem show config`"
         };
         let mut lines = format!(
-            "Configuration {} is committed, based on {}.\nNode {} {runs}.\n",
-            self.revision, self.base, self.node
+            "Configuration {revision} is committed, based on {base}.\nNode {node} {runs}.\n"
         );
         if let Some(active) = &self.cut_off {
             let _infallible = writeln!(
@@ -54,11 +50,7 @@ impl View for CommitConfigReply {
             let _infallible = writeln!(lines, "Node {peer} {state}.");
         }
         for what in &self.after_restart {
-            let _infallible = writeln!(
-                lines,
-                "Takes effect when node {} restarts: {what}.",
-                self.node
-            );
+            let _infallible = writeln!(lines, "Takes effect when node {node} restarts: {what}.");
         }
         if let Some(until) = self.confirm_by_unix_ms {
             let _infallible = writeln!(
@@ -80,13 +72,9 @@ impl View for ConfirmConfigReply {
 impl View for CompareConfigReply {
     fn render_body(&self, _: ViewOptions) -> String {
         let lines = self.changes.iter().flat_map(|change| [&change.line, "\n"]);
-        format!(
-            "# From revision {} to {}: {} changes\n{}",
-            self.old,
-            self.new,
-            self.changes.len(),
-            lines.collect::<String>()
-        )
+        let (old, new, count) = (self.old, self.new, self.changes.len());
+        let lines: String = lines.collect();
+        format!("# From revision {old} to {new}: {count} changes\n{lines}")
     }
 }
 
@@ -169,8 +157,6 @@ fn later_commits_table(reply: &CommitConfigReply, options: ViewOptions) -> Strin
     } else {
         String::new()
     };
-    format!(
-        "Committed since configuration {}:\n{table}{note}",
-        reply.base
-    )
+    let base = reply.base;
+    format!("Committed since configuration {base}:\n{table}{note}")
 }

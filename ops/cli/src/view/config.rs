@@ -12,16 +12,13 @@ impl View for ConfigReply {
 
     fn stderr_notes(&self) -> String {
         let at = self.at_unix_ms.map(format_date).unwrap_or_default();
+        let (revision, author) = (self.revision, &self.author);
         if let Some(name) = &self.candidate {
             return format!(
-                "Candidate {name}: originally revision {}, committed by {} {at}. It is not applied\n",
-                self.revision, self.author
+                "Candidate {name}: originally revision {revision}, committed by {author} {at}. It is not applied\n"
             );
         }
-        let mut lines = format!(
-            "Configuration {}, committed by {} {at}\n",
-            self.revision, self.author
-        );
+        let mut lines = format!("Configuration {revision}, committed by {author} {at}\n");
         if self.committed_revision > self.revision {
             let _infallible = writeln!(
                 lines,
@@ -33,11 +30,8 @@ impl View for ConfigReply {
     }
 
     fn render_body(&self, _: ViewOptions) -> String {
-        let end = if self.text.ends_with('\n') || self.text.is_empty() {
-            ""
-        } else {
-            "\n"
-        };
+        let is_terminated = self.text.ends_with('\n') || self.text.is_empty();
+        let end = if is_terminated { "" } else { "\n" };
         format!("{}{end}", self.text)
     }
 }

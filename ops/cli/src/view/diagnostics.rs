@@ -19,19 +19,15 @@ pub(crate) fn ping_heading(reply: &PingReply) -> String {
 /// Formats one line per ping result, numbered from `earlier` + 1.
 pub(crate) fn ping_lines(earlier: usize, probes: &[EchoResult]) -> String {
     let line = |(number, probe): (usize, &EchoResult)| {
+        let time = probe.rtt_us.map(format_us_as_ms);
         let details = [
             probe.from.as_ref().map(|it| format!(" from {it}")),
             probe.mtu.map(|it| format!(" mtu={it}")),
             probe.ttl.map(|it| format!(" ttl={it}")),
-            probe
-                .rtt_us
-                .map(|it| format!(" time={} ms", format_us_as_ms(it))),
+            time.map(|it| format!(" time={it} ms")),
         ];
-        format!(
-            "{number:>3}  {}{}\n",
-            probe.outcome,
-            details.map(Option::unwrap_or_default).concat()
-        )
+        let details = details.map(Option::unwrap_or_default).concat();
+        format!("{number:>3}  {}{details}\n", probe.outcome)
     };
     (earlier + 1..).zip(probes).map(line).collect()
 }
@@ -48,10 +44,8 @@ pub(crate) fn ping_summary(reply: &PingReply) -> String {
         let all = [*min, times.iter().sum::<u64>() / received as u64, *max];
         format!(", min/avg/max {} ms", all.map(format_us_as_ms).join("/"))
     });
-    format!(
-        "{sent} sent, {received} received, {loss}% loss{}\n",
-        rtt.unwrap_or_default()
-    )
+    let rtt = rtt.unwrap_or_default();
+    format!("{sent} sent, {received} received, {loss}% loss{rtt}\n")
 }
 
 impl View for TracerouteReply {

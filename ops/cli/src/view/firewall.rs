@@ -8,10 +8,7 @@ use crate::view::{View, ViewOptions};
 impl View for FirewallReply {
     fn render_body(&self, options: ViewOptions) -> String {
         let list = |heading: &str, title: &'static str, all: &[FirewallEntry]| {
-            format!(
-                "{heading}:\n{}",
-                entries_table(title, all).render(options.rows)
-            )
+            format!("{heading}:\n{}", entries_table(title, all, options))
         };
         let mut parts = vec![
             if self.rules.is_empty() {
@@ -52,10 +49,7 @@ impl View for FirewallReply {
     }
 }
 
-fn entries_table<'a>(
-    title: &'static str,
-    all: &'a [FirewallEntry],
-) -> TableBuilder<&'a FirewallEntry> {
+fn entries_table(title: &'static str, all: &[FirewallEntry], options: ViewOptions) -> String {
     TableBuilder::new(all)
         .column(title, |it| &it.name)
         .column("Action", |it| &it.action)
@@ -64,6 +58,7 @@ fn entries_table<'a>(
         .column("Transport", |it| wrap_conditions(&it.transport))
         .optional("Hits", |it| it.hits)
         .column("Options", entry_options)
+        .render(options.rows)
 }
 
 fn entry_options(entry: &FirewallEntry) -> String {

@@ -31,23 +31,13 @@ impl View for TraceReply {
             ("Next Hop", next_hop),
             ("Verdict", Some(verdict)),
         ];
-        let steps: Vec<_> = steps
-            .into_iter()
-            .filter_map(|(name, value)| Some((name, value?)))
-            .collect();
-        let basis = if self.is_candidate {
-            ", with the candidate"
-        } else {
-            ""
-        };
-        let title = format!(
-            "{} {} -> {}{basis}",
-            self.protocol, self.source, self.destination
-        );
-        let notes = self
-            .notes
-            .iter()
-            .flat_map(|it| ["Note: ", it.as_str(), "\n"]);
+        let known = |(name, value): (&'static str, Option<String>)| Some((name, value?));
+        let steps: Vec<_> = steps.into_iter().filter_map(known).collect();
+        let mut title = format!("{} {} -> {}", self.protocol, self.source, self.destination);
+        if self.is_candidate {
+            title += ", with the candidate";
+        }
+        let notes = self.notes.iter().flat_map(|it| ["Note: ", it, "\n"]);
         let (block, notes) = (property_block(&title, &steps), notes.collect::<String>());
         format!("{block}\n{}\n{notes}", self.explanation)
     }
@@ -89,10 +79,8 @@ impl View for ServicesReply {
             .column("Denied", |it| it.denied)
             .column("Rule", |it| {
                 let rules = it.rules.iter().map(|rule| rule.rule.clone());
-                let senders = it
-                    .multicast_senders
-                    .iter()
-                    .map(|rule| format!("sender: {rule}"));
+                let senders = it.multicast_senders.iter();
+                let senders = senders.map(|rule| format!("sender: {rule}"));
                 multiline_cell(&rules.chain(senders).collect::<Vec<_>>())
             })
             .column("Hits", |it| {
@@ -141,11 +129,8 @@ impl View for SessionRecordsReply {
 impl View for DeleteSessionsReply {
     fn render_body(&self, _: ViewOptions) -> String {
         let warning = self.warning.as_ref().map(|it| format!("warning: {it}\n"));
-        format!(
-            "Sessions deleted: {}\n{}",
-            self.deleted,
-            warning.unwrap_or_default()
-        )
+        let warning = warning.unwrap_or_default();
+        format!("Sessions deleted: {}\n{warning}", self.deleted)
     }
 }
 

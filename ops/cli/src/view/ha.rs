@@ -51,9 +51,8 @@ fn verdict_text(reply: &HaReply) -> String {
         word => word,
     };
     let mut text = format!("The pair is {state}\n");
-    let causes = (0..)
-        .zip(&reply.checks)
-        .filter(|(_, it)| it.caused_by.is_none());
+    let checks = (0..).zip(&reply.checks);
+    let causes = checks.filter(|(_, it)| it.caused_by.is_none());
     for (number, (index, check)) in (1..).zip(causes) {
         let (name, found, next_step) = (&check.name, &check.found, &check.next_step);
         let _infallible = writeln!(text, " {number}. {name}: {found}\n    next: {next_step}");
@@ -146,17 +145,17 @@ fn groups_table(groups: &[HaGroup]) -> String {
 /// is a fault only if a related health check fails.
 fn replication_state(reply: &HaReply) -> &'static str {
     let is_relevant = |it: &FailedCheck| {
-        [
-            "roles",
-            "quorum",
-            "groups",
-            "peer",
-            "standby",
-            "replication",
-            "refusals",
-            "drift",
-        ]
-        .contains(&it.name.as_str())
+        matches!(
+            it.name.as_str(),
+            "roles"
+                | "quorum"
+                | "groups"
+                | "peer"
+                | "standby"
+                | "replication"
+                | "refusals"
+                | "drift"
+        )
     };
     match &reply.sessions_agreed_checksum {
         None => "",
@@ -170,11 +169,8 @@ fn replication_state(reply: &HaReply) -> &'static str {
 
 fn sessions_table(reply: &HaReply) -> String {
     let row = |table: &str, count: String, checksum: String| [table.to_owned(), count, checksum];
-    let mut rows = vec![row(
-        "programmed here",
-        reply.sessions.to_string(),
-        reply.sessions_checksum.clone(),
-    )];
+    let (count, checksum) = (reply.sessions.to_string(), reply.sessions_checksum.clone());
+    let mut rows = vec![row("programmed here", count, checksum)];
     if let Some(committed) = reply.sessions_agreed {
         let checksum = or_unknown(reply.sessions_agreed_checksum.as_ref());
         rows.push(row("committed by cluster", committed.to_string(), checksum));

@@ -12,9 +12,7 @@ impl View for HaExplainReply {
     fn render_body(&self, options: ViewOptions) -> String {
         let table = TableBuilder::new(&self.consequences)
             .column("Failure", |it| match &it.group {
-                Some(group) => {
-                    format!("{} {}, for {group}", it.kind, it.name)
-                }
+                Some(group) => format!("{} {}, for {group}", it.kind, it.name),
                 None => format!("{} {}", it.kind, it.name),
             })
             .column("Effect", |it| &it.effect)
@@ -53,10 +51,8 @@ pub(crate) fn filter_consequences(
     let known = names.collect::<Vec<_>>().join(", ");
     all.retain(|it| it.name == *name);
     if all.is_empty() {
-        return Err(Failure::UnknownFailureTarget {
-            name: name.clone(),
-            known,
-        });
+        let name = name.clone();
+        return Err(Failure::UnknownFailureTarget { name, known });
     }
     Ok(reply)
 }

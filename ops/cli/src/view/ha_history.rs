@@ -1,6 +1,6 @@
 //! Renders `show ha history`: role changes and drills, newest first.
 
-use proto::ops::{DrillReport, HaHistoryReply, LostSessions, RoleChange};
+use proto::ops::{DrillReport, HaHistoryReply, LostSessions, RoleChange, Takeover};
 
 use crate::args::RowLimit;
 use crate::render::{TableBuilder, format_micros, format_timestamp};
@@ -43,27 +43,20 @@ fn drills_table(reports: &[DrillReport], rows: RowLimit) -> String {
 }
 
 fn role_changes_table(changes: &[RoleChange], rows: RowLimit) -> String {
+    let time = |change: &RoleChange, step: fn(&Takeover) -> Option<u64>| {
+        step(change.takeover.as_ref()?).map(format_micros)
+    };
     TableBuilder::new(changes)
         .column("Time", |it| format_timestamp(it.at_unix_ms))
         .column("Node", |it| &it.name)
         .column("Change", |it| format!("{} {}", it.change, it.group))
         .column("Epoch", |it| &it.epoch)
         .column("Cause", |it| &it.cause)
-        .optional("Detected", |it| {
-            Some(format_micros(it.takeover.as_ref()?.detected_us))
-        })
-        .optional("Decided", |it| {
-            Some(format_micros(it.takeover.as_ref()?.decided_us))
-        })
-        .optional("Programmed", |it| {
-            Some(format_micros(it.takeover.as_ref()?.programmed_us))
-        })
-        .optional("Announced", |it| {
-            it.takeover.as_ref()?.announced_us.map(format_micros)
-        })
-        .optional("First packet", |it| {
-            it.takeover.as_ref()?.first_packet_us.map(format_micros)
-        })
+        .optional("Detected", |it| time(it, |it| Some(it.detected_us)))
+        .optional("Decided", |it| time(it, |it| Some(it.decided_us)))
+        .optional("Programmed", |it| time(it, |it| Some(it.programmed_us)))
+        .optional("Announced", |it| time(it, |it| it.announced_us))
+        .optional("First packet", |it| time(it, |it| it.first_packet_us))
         .optional("Sessions", |it| Some(it.takeover.as_ref()?.sessions))
         .optional("Lost", |it| {
             it.takeover.as_ref()?.lost.map(lost_sessions_text)
@@ -78,9 +71,7 @@ fn lost_sessions_text(lost: LostSessions) -> String {
         (lost.port_collision, "by port collision"),
     ];
     let found = reasons.iter().filter(|(sessions, _)| *sessions > 0);
-    let found: Vec<_> = found
-        .map(|(sessions, why)| format!("{sessions} {why}"))
-        .collect();
+    let found: Vec<_> = found.map(|(count, why)| format!("{count} {why}")).collect();
     if found.is_empty() {
         "0".to_owned()
     } else {

@@ -40,16 +40,12 @@ pub(crate) fn filter_by_device(
     let Some(name) = name else {
         return Ok(reply);
     };
-    let known: Vec<_> = reply
-        .interfaces
-        .iter()
-        .map(|it| it.device_interface.as_str())
-        .collect();
+    let interfaces = reply.interfaces.iter();
+    let known: Vec<_> = interfaces.map(|it| it.device_interface.as_str()).collect();
     if !known.contains(&name.as_str()) {
-        return Err(Failure::command(format!(
-            "there is no device-interface {name}; available: {}",
-            known.join(", ")
-        )));
+        let known = known.join(", ");
+        let why = format!("there is no device-interface {name}; available: {known}");
+        return Err(Failure::command(why));
     }
     reply.interfaces.retain(|it| it.device_interface == *name);
     Ok(reply)

@@ -17,11 +17,8 @@ pub(crate) fn igmp_tables(reply: &MulticastReply, options: ViewOptions) -> Strin
         .column("Source", |it| it.source.as_deref().unwrap_or("*"))
         .column("Reporter", |it| &it.reporter)
         .column("Expires In", |it| format!("{} s", it.expires_in_s));
-    [
-        table_or_notice("IGMP or MLD interfaces", &interfaces, options),
-        table_or_notice("memberships", &memberships, options),
-    ]
-    .join("\n")
+    let interfaces = table_or_notice("IGMP or MLD interfaces", &interfaces, options);
+    interfaces + "\n" + &table_or_notice("memberships", &memberships, options)
 }
 
 pub(crate) fn pim_tables(reply: &MulticastReply, options: ViewOptions) -> String {
@@ -32,12 +29,9 @@ pub(crate) fn pim_tables(reply: &MulticastReply, options: ViewOptions) -> String
     let points = TableBuilder::new(&reply.rendezvous_points)
         .column("Groups", |it| &it.groups)
         .column("Rendezvous Point", |it| &it.address);
-    [
-        format!("PIM state: {}\n", reply.pim_state),
-        table_or_notice("neighbors", &neighbors, options),
-        table_or_notice("static rendezvous points", &points, options),
-    ]
-    .join("\n")
+    let neighbors = table_or_notice("neighbors", &neighbors, options);
+    let points = table_or_notice("static rendezvous points", &points, options);
+    format!("PIM state: {}\n\n{neighbors}\n{points}", reply.pim_state)
 }
 
 pub(crate) fn mroute_table(reply: &MulticastReply, options: ViewOptions) -> String {
@@ -56,13 +50,9 @@ const fn staleness_label(is_stale: bool) -> &'static str {
     if is_stale { "stale" } else { "current" }
 }
 
-fn table_or_notice<T: Copy>(
-    subject: &str,
-    columns: &TableBuilder<T>,
-    options: ViewOptions,
-) -> String {
-    if columns.is_empty() {
-        return format!("No {subject}.\n");
+fn table_or_notice<T: Copy>(what: &str, table: &TableBuilder<T>, options: ViewOptions) -> String {
+    if table.is_empty() {
+        return format!("No {what}.\n");
     }
-    columns.render(options.rows)
+    table.render(options.rows)
 }

@@ -8,17 +8,13 @@ use crate::view::{View, ViewOptions};
 impl View for PlatformReply {
     fn render_body(&self, options: ViewOptions) -> String {
         let cores = if self.cores == 1 { "core" } else { "cores" };
-        let processor = format!(
-            "{}, {} {cores}",
-            text_or_unknown(&self.processor),
-            self.cores
-        );
+        let model = text_or_unknown(&self.processor);
         let [total, available] = [self.memory_bytes, self.memory_available_bytes].map(format_size);
         let (threads, reason) = (self.session_processors, &self.session_processors_reason);
         let facts = [
             ("System", text_or_unknown(&self.system)),
             ("Kernel", text_or_unknown(&self.kernel)),
-            ("Processor", processor),
+            ("Processor", format!("{model}, {} {cores}", self.cores)),
             ("Memory", format!("{total}, {available} available")),
             ("Session processors", format!("{threads}, {reason}")),
             ("Heartbeats", text_or_unknown(&self.heartbeats)),

@@ -14,12 +14,9 @@ impl View for RedundancyGroupsReply {
         let mut text = nodes_table(&self.groups, options.rows);
         text.push('\n');
         for group in &self.groups {
-            let (name, revert_policy, placement) =
-                (&group.name, &group.revert_policy, &group.placement);
-            let _infallible = writeln!(
-                text,
-                "Placement of {name} (revert policy {revert_policy}): {placement}"
-            );
+            let (name, policy) = (&group.name, &group.revert_policy);
+            let subject = format!("Placement of {name} (revert policy {policy})");
+            let _infallible = writeln!(text, "{subject}: {}", group.placement);
         }
         if self.groups.iter().any(|group| !group.tracked.is_empty()) {
             text.push_str("\nTracked neighbors\n");
@@ -80,10 +77,8 @@ fn tracked_table(groups: &[RedundancyGroup], rows: RowLimit) -> String {
         })
         .optional("BFD", |(_, it)| Some(&it.bfd.as_ref()?.state))
         .optional("Detection", |(_, it)| {
-            Some(format!(
-                "{} ms",
-                it.bfd.as_ref()?.detection_time_us? / 1_000
-            ))
+            let ms = it.bfd.as_ref()?.detection_time_us? / 1_000;
+            Some(format!("{ms} ms"))
         })
         .render(rows)
 }

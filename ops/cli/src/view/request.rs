@@ -19,26 +19,20 @@ impl View for LineageReply {
 
 impl View for SwitchoverReply {
     fn render_body(&self, _: ViewOptions) -> String {
-        let Self {
-            node, to, sessions, ..
-        } = self;
+        let (node, to, count) = (&self.node, &self.to, self.sessions);
         let groups = match self.groups.as_slice() {
             [] => String::new(),
             groups => format!(" for {}", groups.join(" and ")),
         };
-        let noun = if *sessions == 1 {
-            "session"
-        } else {
-            "sessions"
-        };
+        let noun = if count == 1 { "session" } else { "sessions" };
         let done = match self.taken_after_us {
             Some(after) => format!(
                 "Node {to} is active{groups}: it took over {after} us after node {node} released the active \
-                 role, with {sessions} {noun}.\n\
+                 role, with {count} {noun}.\n\
                  Node {node} kept forwarding during the switchover.\n"
             ),
             None => format!(
-                "Node {to} could take over{groups} now, with {sessions} {noun}. Nothing was done.\n"
+                "Node {to} could take over{groups} now, with {count} {noun}. Nothing was done.\n"
             ),
         };
         done + &failed_checks_text(&self.checks)
@@ -74,18 +68,11 @@ impl View for MaintenanceReply {
 
 impl View for DrillReply {
     fn render_body(&self, _: ViewOptions) -> String {
-        let Self {
-            node,
-            to,
-            sessions_before,
-            sessions_after,
-            ..
-        } = self;
+        let (node, to) = (&self.node, &self.to);
+        let (before, after) = (self.sessions_before, self.sessions_after);
         let away = format!("{}.{} s", self.away_ms / 1_000, self.away_ms % 1_000 / 100);
-        let (taken, returned) = (
-            format_micros(self.taken_after_us),
-            format_micros(self.returned_after_us),
-        );
+        let taken = format_micros(self.taken_after_us);
+        let returned = format_micros(self.returned_after_us);
         let went = if self.played_dead {
             format!(
                 "Node {node} simulated a failure, and node {to} took over after {taken}: this is the \
@@ -98,10 +85,8 @@ impl View for DrillReply {
                  Takeover took {taken}; failback took {returned}.\n"
             )
         };
-        let why = self
-            .lost_link
-            .as_ref()
-            .map(|link| format!("Node {node} simulated a link failure on {link}.\n"));
+        let link = self.lost_link.as_ref();
+        let why = link.map(|link| format!("Node {node} simulated a link failure on {link}.\n"));
         let why = why.unwrap_or_default();
         let loss = match self.loss_percent {
             Some(0) => format!("Node {to} received as many packets as node {node} before."),
@@ -113,7 +98,7 @@ impl View for DrillReply {
             }
         };
         format!(
-            "{why}{went}{loss}\nSessions: {sessions_before} before, {sessions_after} now.\n{}",
+            "{why}{went}{loss}\nSessions: {before} before, {after} now.\n{}",
             failed_checks_text(&self.checks)
         )
     }

@@ -36,11 +36,8 @@ impl View for StatsHistoryReply {
         titles.extend(self.function.as_deref());
         titles.push("Trend");
         let table = render_table(&titles, &rows, options.rows);
-        let since = format!(
-            "Since {}, from the {} tier.\n",
-            format_timestamp(self.from_unix_ms),
-            self.tier
-        );
+        let from = format_timestamp(self.from_unix_ms);
+        let since = format!("Since {from}, from the {} tier.\n", self.tier);
         let lacking = if self.series.is_empty() {
             "No history is retained for this metric. Omit 'since' for the current value. To retain a \
              detailed metric, add it to a profile listed in 'system metrics profile'.\n".to_owned()
@@ -60,13 +57,10 @@ fn sparkline(series: &SeriesHistory) -> String {
             .find(|(step, _)| point.max <= highest * f64::from(*step) / 8.0)
             .map_or('█', |(_, bar)| bar)
     };
-    let unbroken = series
-        .points
-        .chunk_by(|one, next| one.to_unix_ms == next.from_unix_ms);
-    unbroken
-        .map(|points| points.iter().map(bar).collect::<String>())
-        .collect::<Vec<_>>()
-        .join(" ")
+    let points = &series.points;
+    let unbroken = points.chunk_by(|one, next| one.to_unix_ms == next.from_unix_ms);
+    let bars = unbroken.map(|points| points.iter().map(bar).collect::<String>());
+    bars.collect::<Vec<_>>().join(" ")
 }
 
 /// Formats the gaps in each node's metric history. They are taken from the node's most complete series, whose gaps all
@@ -76,25 +70,21 @@ fn format_gaps(all: &[SeriesHistory]) -> String {
     nodes.sort();
     nodes.dedup();
     let lacking = |it: &&SeriesHistory| {
-        it.gaps
-            .iter()
-            .map(|gap| gap.to_unix_ms.saturating_sub(gap.from_unix_ms))
-            .sum::<u64>()
+        let gaps = it.gaps.iter();
+        let lengths = gaps.map(|gap| gap.to_unix_ms.saturating_sub(gap.from_unix_ms));
+        lengths.sum::<u64>()
     };
     let mut lines = Vec::new();
-    for series in nodes
-        .into_iter()
-        .filter_map(|node| all.iter().filter(|it| it.node == *node).min_by_key(lacking))
-    {
-        let node = &series.node;
+    for node in nodes {
+        let Some(series) = all.iter().filter(|it| it.node == *node).min_by_key(lacking) else {
+            continue;
+        };
         let earlier = series.gaps.len().saturating_sub(MAX_SHOWN_GAPS);
         lines.extend((earlier > 0).then(|| format!("Node {node} has {earlier} earlier gaps.\n")));
         for gap in series.gaps.iter().skip(earlier) {
-            lines.push(format!(
-                "Gap: no data for node {node} from {} to {}.\n",
-                format_timestamp(gap.from_unix_ms),
-                format_timestamp(gap.to_unix_ms)
-            ));
+            let [from, to] = [gap.from_unix_ms, gap.to_unix_ms].map(format_timestamp);
+            let line = format!("Gap: no data for node {node} from {from} to {to}.\n");
+            lines.push(line);
         }
     }
     lines.concat()
@@ -124,9 +114,7 @@ impl View for RetentionReply {
                 .column("Description", |it| &it.description)
                 .render(options.rows)
         };
-        format!(
-            "{tiers}Limit: {} series per node.\n\n{kept}",
-            self.series_budget
-        )
+        let limit = self.series_budget;
+        format!("{tiers}Limit: {limit} series per node.\n\n{kept}")
     }
 }

@@ -78,7 +78,7 @@ pub(crate) fn bgp_summary(reply: &RoutingReply, options: ViewOptions) -> String 
         .optional("Last Reset", |it| {
             it.last_reset.as_ref().filter(|_| it.uptime_ms.is_none())
         });
-    table_if_local(reply, || table.render(options.rows))
+    table_if_local(reply, table.render(options.rows))
 }
 
 /// Renders `show ospf neighbors`: one row per OSPF neighbor.
@@ -88,14 +88,14 @@ pub(crate) fn ospf_neighbors(reply: &RoutingReply, options: ViewOptions) -> Stri
         .column("Protocol", |it| format!("ospfv{}", it.version))
         .column("Interface", |it| &it.interface)
         .column("State", |it| &it.state);
-    table_if_local(reply, || table.render(options.rows))
+    table_if_local(reply, table.render(options.rows))
 }
 
-fn table_if_local(reply: &RoutingReply, table: impl FnOnce() -> String) -> String {
+fn table_if_local(reply: &RoutingReply, table: String) -> String {
     if reply.is_here && reply.troubles.is_empty() {
-        table()
+        table
     } else if reply.is_here {
-        placement_summary(reply) + &table()
+        placement_summary(reply) + &table
     } else {
         placement_summary(reply)
     }
@@ -110,11 +110,9 @@ fn placement_summary(reply: &RoutingReply) -> String {
         (true, false) => format!(
             "The routing stack is starting here (prefer {placement}); zebra has not connected yet.\n"
         ),
-        (false, _) => {
-            format!(
-                "The routing stack runs on the active node (prefer {placement}): query that node.\n"
-            )
-        }
+        (false, _) => format!(
+            "The routing stack runs on the active node (prefer {placement}): query that node.\n"
+        ),
     };
     for fault in &reply.troubles {
         let _infallible = writeln!(text, "Warning: {fault}.");
@@ -125,7 +123,7 @@ fn placement_summary(reply: &RoutingReply) -> String {
     text
 }
 
-/// Formats the sweeps of stale routes as a table, in the given order.
+/// Formats the removals of stale routes (sweeps) as a table, in the given order.
 pub(super) fn sweeps_table<'a>(
     all: impl IntoIterator<Item = &'a RouteSweep>,
     options: ViewOptions,
@@ -144,11 +142,8 @@ fn sweep_reason(sweep: &RouteSweep) -> String {
     let awaited = sweep.awaited.iter().map(|it| format!("without {it}"));
     let lost = sweep.without_graceful_restart.iter();
     let lost = lost.map(|it| {
-        format!(
-            "{} lacked our routes for {}: no graceful restart",
-            it.neighbor,
-            format_duration_ms(it.away_ms)
-        )
+        let (neighbor, time) = (&it.neighbor, format_duration_ms(it.away_ms));
+        format!("{neighbor} lacked our routes for {time}: no graceful restart")
     });
     let mut lines = vec![sweep.cause.clone()];
     lines.extend(awaited.chain(lost));

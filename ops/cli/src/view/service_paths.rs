@@ -22,11 +22,8 @@ impl View for ServicePathsReply {
             .optional("Weight", |it| it.weight)
             .column("State", state_cell)
             .optional("Round Trip", |it| {
-                it.probes
-                    .iter()
-                    .filter_map(|probe| probe.round_trip_us)
-                    .min()
-                    .map(format_micros)
+                let times = it.probes.iter().filter_map(|probe| probe.round_trip_us);
+                times.min().map(format_micros)
             })
             .render(options.rows)
     }

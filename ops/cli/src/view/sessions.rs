@@ -11,10 +11,8 @@ impl View for SessionsReply {
     /// Renders the session table. The row limit is ignored, because the node has already applied it to the sessions.
     fn render_body(&self, _: ViewOptions) -> String {
         let flows = self.sessions.iter().flat_map(|it| {
-            [
-                (it, "fwd", it.forward.as_ref()),
-                (it, "rev", it.reverse.as_ref()),
-            ]
+            let (forward, reverse) = (it.forward.as_ref(), it.reverse.as_ref());
+            [(it, "fwd", forward), (it, "rev", reverse)]
         });
         let table = TableBuilder::new(flows)
             .column("Session Id", |(it, ..)| &it.id)
@@ -82,10 +80,8 @@ fn format_bit_rate(bits: u64) -> String {
 /// Returns `reply` if it contains a session, and otherwise an error that session `id` does not exist.
 pub(crate) fn require_session(reply: SessionsReply, id: &str) -> Result<SessionsReply, Failure> {
     if reply.sessions.is_empty() {
-        return Err(Failure::command(format!(
-            "node {} has no session {id}: it may have ended",
-            reply.node
-        )));
+        let why = format!("node {} has no session {id}: it may have ended", reply.node);
+        return Err(Failure::command(why));
     }
     Ok(reply)
 }
@@ -103,6 +99,8 @@ pub(crate) fn session_details(reply: &SessionsReply, _: ViewOptions) -> String {
         let left = it
             .expires_in_ms
             .map(|ms| format!(", {} s left", ms / 1_000));
+        let timeout = format!("{} s{}", it.timeout_ms / 1_000, left.unwrap_or_default());
+        let flow = |flow: Option<&Flow>| or_unknown(flow.map(format_flow));
         let peer = it.peer.as_ref();
         let lines = [
             ("Service Name", it.service.clone()),
@@ -112,18 +110,9 @@ pub(crate) fn session_details(reply: &SessionsReply, _: ViewOptions) -> String {
             ("Session State", it.state.clone()),
             ("Redundancy State", redundancy),
             ("Uptime", format_uptime(it.uptime_ms)),
-            (
-                "Timeout",
-                format!("{} s{}", it.timeout_ms / 1_000, left.unwrap_or_default()),
-            ),
-            (
-                "Forward Flow",
-                or_unknown(it.forward.as_ref().map(format_flow)),
-            ),
-            (
-                "Reverse Flow",
-                or_unknown(it.reverse.as_ref().map(format_flow)),
-            ),
+            ("Timeout", timeout),
+            ("Forward Flow", flow(it.forward.as_ref())),
+            ("Reverse Flow", flow(it.reverse.as_ref())),
         ];
         property_block(&format!("Session {}", it.id), &lines)
     };
@@ -133,10 +122,8 @@ pub(crate) fn session_details(reply: &SessionsReply, _: ViewOptions) -> String {
 fn format_flow(it: &Flow) -> String {
     let nat = it.nat_ip.as_ref().zip(it.nat_port);
     let nat = nat.map(|(ip, port)| format!(", NAT {ip} port {port}"));
-    let volume = it
-        .volume
-        .as_ref()
-        .map(|it| format!(", {} packets, {} bytes", it.packets, it.bytes));
+    let volume = it.volume.as_ref();
+    let volume = volume.map(|it| format!(", {} packets, {} bytes", it.packets, it.bytes));
     format!(
         "on {} from {} port {} to {} port {}",
         it.interface, it.src_ip, it.src_port, it.dst_ip, it.dst_port

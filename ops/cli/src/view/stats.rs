@@ -32,10 +32,8 @@ impl View for StatsReply {
 
 impl View for ClearStatsReply {
     fn render_body(&self, _: ViewOptions) -> String {
-        format!(
-            "Cleared {} counters of node {} for your user only.\n",
-            self.counters, self.node
-        )
+        let (count, node) = (self.counters, &self.node);
+        format!("Cleared {count} counters of node {node} for your user only.\n")
     }
 }
 
@@ -46,23 +44,16 @@ pub(crate) fn metric_catalog(json: bool) -> String {
             let (row, labels) = (it.info, it.family.info().labels);
             json!({ "id": it.id(), "kind": row.kind.as_str(), "unit": row.unit, "labels": labels, "description": row.help })
         };
-        return format!(
-            "{}\n",
-            json!({ "metrics": Metric::all().map(object).collect::<Vec<_>>() })
-        );
+        let metrics: Vec<_> = Metric::all().map(object).collect();
+        return format!("{}\n", json!({ "metrics": metrics }));
     }
     let page = |family: MetricFamily| {
         let table = family.info();
         let labels = table.labels.iter().flat_map(|it| [" [", it, " VALUE]"]);
         let title = format!("/stats/{}{}", table.path, labels.collect::<String>());
         let row = |it: Metric| {
-            [
-                it.info.name,
-                it.info.kind.as_str(),
-                it.info.unit,
-                it.info.help,
-            ]
-            .map(str::to_owned)
+            let info = it.info;
+            [info.name, info.kind.as_str(), info.unit, info.help].map(str::to_owned)
         };
         let titles = ["Metric", "Kind", "Unit", "Description"];
         let rows = Table::with_rows(titles, family.metrics().map(row));

@@ -22,10 +22,8 @@ pub(crate) fn system_summary(reply: &VersionReply, _: ViewOptions) -> String {
 fn node_names(reply: &HaReply) -> [String; 2] {
     let peer = reply.peer.as_ref();
     let name = |node: &str| format!("{node}.{}", reply.router);
-    [
-        name(&reply.node),
-        peer.map_or_else(String::new, |it| name(&it.name)),
-    ]
+    let peer = peer.map_or_else(String::new, |it| name(&it.name));
+    [name(&reply.node), peer]
 }
 
 pub(crate) fn connectivity_table(reply: &HaReply, options: ViewOptions) -> String {

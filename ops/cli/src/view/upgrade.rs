@@ -10,14 +10,12 @@ impl View for UpgradeReply {
         let titles = ["Member", "Kind", "Software", "Supported versions"];
         let table =
             Table::with_rows(titles, self.members.iter().map(member_row)).render(options.rows);
+        let version = self.cluster_version;
         let next = match &self.next_step {
             Some(step) => format!("Next step towards version {}: {step}.", self.target_version),
-            None => format!(
-                "Version {} is finalized. No upgrade is in progress.",
-                self.cluster_version
-            ),
+            None => format!("Version {version} is finalized. No upgrade is in progress."),
         };
-        format!("Cluster version {}\n{table}{next}\n", self.cluster_version)
+        format!("Cluster version {version}\n{table}{next}\n")
     }
 }
 

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use proto::ops::{Processor, ProcessorsReply};
 
-use crate::render::{Table, UNKNOWN_CELL, or_unknown};
+use crate::render::{Table, or_unknown};
 use crate::view::ViewOptions;
 
 pub(crate) fn utilization_table(reply: &ProcessorsReply, options: ViewOptions) -> String {
@@ -26,9 +26,8 @@ pub(crate) fn utilization_table(reply: &ProcessorsReply, options: ViewOptions) -
 pub(crate) fn utilization_detail(reply: &ProcessorsReply, _: ViewOptions) -> String {
     let title = format!(" Node: {}.{}", reply.node, reply.router);
     let rule = "=".repeat(title.len() + 1);
-    let state = reply
-        .triggered_for_ms
-        .map_or("Normal", |_| "alarmTriggered");
+    let triggered = reply.triggered_for_ms;
+    let state = triggered.map_or("Normal", |_| "alarmTriggered");
     let seconds = |ms: Option<u64>| or_unknown(ms.map(|ms| Duration::from_millis(ms).as_secs()));
     let mut text = format!(
         "{rule}\n{title}\n{rule}
@@ -37,15 +36,13 @@ pub(crate) fn utilization_detail(reply: &ProcessorsReply, _: ViewOptions) -> Str
   Time Remaining Until Transition:  {}
   Average CPU:                      {}%
   Session Processors CPU usage :\n",
-        seconds(reply.triggered_for_ms),
+        seconds(triggered),
         seconds(reply.changes_in_ms),
         format_percent(reply.average_percent),
     );
     for processor in &reply.processors {
-        let usage = processor
-            .utilization_percent
-            .map(|usage| format!("{}%", format_percent(usage)));
-        let usage = usage.unwrap_or_else(|| UNKNOWN_CELL.to_owned());
+        let usage = processor.utilization_percent.map(format_percent);
+        let usage = or_unknown(usage.map(|it| it + "%"));
         let _infallible = writeln!(text, "    {}:    {usage}", processor.thread);
     }
     text

@@ -54,11 +54,8 @@ fn state_properties(router: &VirtualRouter) -> [(&'static str, String); 7] {
     let priority = format!("{configured} configured, {effective} effective");
     let since = or_unknown(router.last_change_unix_ms.map(format_timestamp));
     let link = if router.link_up { "up" } else { "down" };
-    let down_interval = format_micros(router.down_interval_us);
-    let interval = format!(
-        "{} ms, takes over after {down_interval}",
-        router.interval_ms
-    );
+    let (ms, down_interval) = (router.interval_ms, format_micros(router.down_interval_us));
+    let interval = format!("{ms} ms, takes over after {down_interval}");
     let taken = match router.transitions {
         0 => "never active".to_owned(),
         1 => "once active".to_owned(),

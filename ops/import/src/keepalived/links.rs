@@ -27,9 +27,8 @@ pub(super) struct Link {
 
 impl Link {
     fn new(linux: &str, instance_index: usize) -> Self {
-        let tagged = linux
-            .rsplit_once('.')
-            .and_then(|(device, tag)| Some((device, tag.parse().ok()?)));
+        let parts = linux.rsplit_once('.');
+        let tagged = parts.and_then(|(device, tag)| Some((device, tag.parse().ok()?)));
         let (device, vlan) = tagged.unwrap_or((linux, 0));
         let name = |it: &str| it.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_");
         Self {
@@ -57,15 +56,10 @@ impl Link {
     /// The prefix length of the subnet of `address`. Linux takes that of a /32 address from another address; `None` if
     /// the file shows none.
     pub(super) fn prefix_length(&self, address: IpNet) -> Option<u8> {
-        let mut subnets = self
-            .addresses
-            .iter()
-            .chain(&self.static_address)
-            .filter(|it| {
-                it.prefix_len() < it.max_prefix_len()
-                    && it.addr().is_ipv4() == address.addr().is_ipv4()
-            })
-            .peekable();
+        let all = self.addresses.iter().chain(&self.static_address);
+        let same_family = all.filter(|it| it.addr().is_ipv4() == address.addr().is_ipv4());
+        let subnets = same_family.filter(|it| it.prefix_len() < it.max_prefix_len());
+        let mut subnets = subnets.peekable();
         subnets.peek()?;
         let subnet = subnets.find(|it| it.contains(&address));
         Some(subnet.unwrap_or(&address).prefix_len())
@@ -73,9 +67,8 @@ impl Link {
 }
 
 pub(super) fn parse_prefix(text: &str) -> Option<IpNet> {
-    text.parse()
-        .ok()
-        .or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
+    let host = || text.parse::<IpAddr>().ok().map(IpNet::from);
+    text.parse().ok().or_else(host)
 }
 
 fn dev_option(entry: &Statement) -> Option<&str> {
@@ -89,9 +82,8 @@ pub(super) fn take_links(source: &mut Statement, report: &mut Report) -> Links {
         let lists = ["virtual_ipaddress", "virtual_ipaddress_excluded"]
             .map(|name| instance.take_if(name, |it| it.is_block));
         for entry in lists.iter().flatten().flat_map(|it| &it.body) {
-            let Some((address, linux)) = parse_prefix(&entry.name)
-                .zip(dev_option(entry).or(instance.child_value("interface")))
-            else {
+            let device = dev_option(entry).or(instance.child_value("interface"));
+            let Some((address, linux)) = parse_prefix(&entry.name).zip(device) else {
                 let message = "it is not a literal address on a named interface";
                 report.add_note(NoteKind::Dropped, entry, message);
                 continue;
@@ -105,21 +97,17 @@ pub(super) fn take_links(source: &mut Statement, report: &mut Report) -> Links {
                 let message = "options other than 'dev' are not carried over";
                 report.add_note(NoteKind::Changed, entry, message);
             }
-            links
-                .entry(linux.to_owned())
-                .or_insert_with(|| Link::new(linux, position))
-                .addresses
-                .push(address);
+            let link = links.entry(linux.to_owned());
+            let link = link.or_insert_with(|| Link::new(linux, position));
+            link.addresses.push(address);
         }
     }
     let lists = source.find_all("static_ipaddress");
+    let overlap = |a: IpNet, b: IpNet| a.contains(&b.addr()) || b.contains(&a.addr());
     for entry in lists.into_iter().flat_map(|it| &it.body) {
         if let Some(link) = dev_option(entry).and_then(|it| links.get_mut(it))
             && let Some(own) = parse_prefix(&entry.name)
-            && link
-                .addresses
-                .iter()
-                .any(|it| own.contains(&it.addr()) || it.contains(&own.addr()))
+            && link.addresses.iter().any(|it| overlap(own, *it))
         {
             link.static_address.get_or_insert(own);
         }

@@ -21,10 +21,8 @@ pub(super) fn parse(text: &str) -> Result<Statement, ImportError> {
                     return Err(error("blocks are nested too deeply"));
                 }
                 Token::Open => {
-                    let mut block = current
-                        .body
-                        .pop_if(|it| !it.is_block)
-                        .ok_or_else(|| error("'{' follows no keyword"))?;
+                    let keyword = current.body.pop_if(|it| !it.is_block);
+                    let mut block = keyword.ok_or_else(|| error("'{' follows no keyword"))?;
                     block.is_block = true;
                     outer.push(std::mem::replace(&mut current, block));
                 }
@@ -36,13 +34,11 @@ pub(super) fn parse(text: &str) -> Result<Statement, ImportError> {
             }
         }
     }
-    match current.line {
-        Some(line) => Err(ImportError::Syntax(
-            line,
-            "the file ends before the '}' of this block".to_owned(),
-        )),
-        None => Ok(current),
+    if let Some(line) = current.line {
+        let message = "the file ends before the '}' of this block";
+        return Err(ImportError::Syntax(line, message.to_owned()));
     }
+    Ok(current)
 }
 
 fn tokenize(line: &str) -> Vec<Token> {

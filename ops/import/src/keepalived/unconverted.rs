@@ -23,11 +23,8 @@ pub(super) fn report_statements(block: &Statement, notes: &mut Report) {
         } else if let Some(message) = security_warning(&statement.name) {
             notes.add_note(Security, statement, message);
         } else {
-            notes.add_note(
-                Dropped,
-                statement,
-                migration_advice(&block.name, &statement.name),
-            );
+            let advice = migration_advice(&block.name, &statement.name);
+            notes.add_note(Dropped, statement, advice);
         }
     }
 }

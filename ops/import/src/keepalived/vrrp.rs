@@ -23,12 +23,10 @@ pub(super) fn convert_instances(
     }
     let mut advertising = BTreeSet::new();
     for (position, instance) in source.find_all_mut("vrrp_instance").into_iter().enumerate() {
-        let own = instance
-            .child_value("interface")
-            .and_then(|it| links.get(it));
-        let vrid = instance
-            .take_value("virtual_router_id")
-            .unwrap_or_else(|| placeholder("the virtual_router_id"));
+        let interface = instance.child_value("interface");
+        let own = interface.and_then(|it| links.get(it));
+        let vrid = instance.take_value("virtual_router_id");
+        let vrid = vrid.unwrap_or_else(|| placeholder("the virtual_router_id"));
         let [accepts, refuses, has_vmac] =
             ["accept", "no_accept", "use_vmac"].map(|it| !instance.take(it).is_empty());
         let addressed = links.values().filter(|it| it.instance_index == position);
@@ -61,9 +59,8 @@ pub(super) fn convert_instances(
         }
         instance.take_value("interface");
         for tracked in instance.find_all_mut("track_interface") {
-            tracked
-                .body
-                .retain(|it| !(it.args.is_empty() && links.contains_key(&it.name)));
+            let is_shared = |it: &Statement| it.args.is_empty() && links.contains_key(&it.name);
+            tracked.body.retain(|it| !is_shared(it));
         }
     }
     ensure_advertisements(links, router);
@@ -84,16 +81,13 @@ fn ensure_advertisements(links: &Links, router: &mut Statement) {
     }
 }
 
-/// Removes the static addresses that became utility addresses.
+/// Removes the static addresses that became a node's own, non-virtual address (`utility-ip-address`).
 fn take_static_addresses(source: &mut Statement, router: &Statement) {
     let used = router.find_all(UTILITY_IP_PATH);
+    let is_used = |ip: IpAddr| used.iter().any(|it| it.first_arg().parse() == Ok(ip));
     for list in source.find_all_mut("static_ipaddress") {
-        list.body.retain(|entry| {
-            parse_prefix(&entry.name).is_none_or(|own| {
-                used.iter()
-                    .all(|it| it.first_arg().parse() != Ok(own.addr()))
-            })
-        });
+        list.body
+            .retain(|entry| parse_prefix(&entry.name).is_none_or(|own| !is_used(own.addr())));
     }
 }
 
@@ -104,10 +98,8 @@ fn vrrp_block<'a>(router: &'a mut Statement, node: &str, link: &Link) -> &'a mut
 
 /// Removes the sync groups, and reports the VRRP instances that did not fail over together with the first but now do.
 fn merge_groups(source: &mut Statement, report: &mut Report) {
-    let first = source
-        .child_value("vrrp_instance")
-        .unwrap_or_default()
-        .to_owned();
+    let first = source.child_value("vrrp_instance");
+    let first = first.unwrap_or_default().to_owned();
     let mut together = BTreeSet::new();
     let groups = source.find_all_mut("vrrp_sync_group");
     for list in groups.into_iter().flat_map(|it| it.take("group")) {
@@ -143,11 +135,8 @@ fn common_settings(
     vrrp.set("enabled", "true");
     if let Some(priority) = take_common_setting(source, "priority") {
         // A node of a pair cannot be the address owner.
-        let value = if priority.first_arg() == "255" {
-            "254"
-        } else {
-            priority.first_arg()
-        };
+        let given = priority.first_arg();
+        let value = if given == "255" { "254" } else { given };
         vrrp.set("priority", value);
         let message = format!(
             "node a has priority {value} and node b 100; compare with the other machine's file"
@@ -163,15 +152,12 @@ fn common_settings(
     }
     if take_common_setting(source, "nopreempt").is_none() {
         take_common_setting(source, "preempt");
-        let revert = router
-            .ensure_block("redundancy-group", &["pair"])
-            .ensure_block("revert", &[]);
+        let group = router.ensure_block("redundancy-group", &["pair"]);
+        let revert = group.ensure_block("revert", &[]);
         revert.set("policy", "when-ready");
         let delay = take_common_setting(source, "preempt_delay");
-        revert.set(
-            "hold-time",
-            delay.as_ref().map_or("0", Statement::first_arg),
-        );
+        let delay = delay.as_ref().map_or("0", Statement::first_arg);
+        revert.set("hold-time", delay);
     }
     vrrp
 }
@@ -186,9 +172,8 @@ fn set_advert_sources(instance: &mut Statement, link: &Link, router: &mut Statem
         .or(link.static_address.map(|it| it.addr()));
     let is_v4 = own.is_none_or(|it| it.is_ipv4());
     let has_room = |length: u8| !is_v4 || length < 30;
-    let Some(address) = link
-        .addresses
-        .iter()
+    let mut addresses = link.addresses.iter();
+    let Some(address) = addresses
         .find(|it| it.addr().is_ipv4() == is_v4 && link.prefix_length(**it).is_none_or(has_room))
     else {
         return;
@@ -200,16 +185,11 @@ fn set_advert_sources(instance: &mut Statement, link: &Link, router: &mut Statem
     }
     // Further peers, and a peer with options, stay in the source and are reported.
     let is_unicast = instance.child("unicast_peer").is_some();
-    let peer = instance
-        .find_all_mut("unicast_peer")
-        .into_iter()
-        .find_map(|list| {
-            list.body
-                .extract_if(.., |it| {
-                    it.args.is_empty() && it.name.parse::<IpAddr>().is_ok_and(|ip| Some(ip) != own)
-                })
-                .next()
-        });
+    let is_peer = |it: &mut Statement| {
+        it.args.is_empty() && it.name.parse::<IpAddr>().is_ok_and(|ip| Some(ip) != own)
+    };
+    let mut lists = instance.find_all_mut("unicast_peer").into_iter();
+    let peer = lists.find_map(|list| list.body.extract_if(.., is_peer).next());
     let unknown =
         |node: &str| placeholder(&format!("the own address of node {node} on {}", link.name));
     let a = own.map_or_else(|| unknown("a"), |it| it.to_string());

@@ -121,9 +121,8 @@ fn normalize_keys(block: &mut Statement, schema: &Branch) {
             block.take_if(key.name, |it| it.first_arg() == value);
         } else {
             let value = block.take_value(key.name);
-            block
-                .args
-                .push(value.unwrap_or_else(|| placeholder(key.name)));
+            let value = value.unwrap_or_else(|| placeholder(key.name));
+            block.args.push(value);
         }
     }
 }
@@ -164,12 +163,10 @@ fn is_security_relevant(statement: &Statement, is_access: bool) -> bool {
     let is_off = !statement.is_block
         && statement.args.len() == 1
         && DISABLING_VALUES.contains(&statement.first_arg());
+    let mut children = statement.body.iter();
     is_access
         || (!is_off && keywords.any(|word| SECURITY_MARKERS.iter().any(|it| word.contains(it))))
-        || statement
-            .body
-            .iter()
-            .any(|it| is_security_relevant(it, false))
+        || children.any(|it| is_security_relevant(it, false))
 }
 
 /// Puts a placeholder in `block`, so that it is invalid until the user accepts the loss of source line `line`.
@@ -182,9 +179,7 @@ pub(super) fn require_review(block: &mut Statement, line: u32) -> bool {
         "interface" => ("passive", "false", "true"),
         "role" => {
             let what = format!("delete this line to use the role without source line {line}");
-            block
-                .body
-                .push(Statement::new("capability", &[&placeholder(&what)]));
+            block.add_leaf("capability", &placeholder(&what));
             return true;
         }
         "service-route" => return withhold_leaf(block, "service-name", line),
@@ -212,7 +207,6 @@ fn withhold_leaf(block: &mut Statement, leaf: &str, line: u32) -> bool {
 /// A placeholder that tells the user to write `value` once they accept the loss of source line `line`.
 pub(super) fn review_placeholder(value: &str, line: u32) -> String {
     let value = value.trim_start_matches(IMPORT_PLACEHOLDER);
-    placeholder(&format!(
-        "{value} to use it without the protection of source line {line}"
-    ))
+    let what = format!("{value} to use it without the protection of source line {line}");
+    placeholder(&what)
 }

@@ -14,15 +14,11 @@ pub(super) fn convert_devices(router: &mut Statement, report: &mut Report) {
         let management = node.take_if("device-interface", |it| {
             it.child_value("forwarding") == Some("false")
         });
-        report.note_dropped(
-            &management,
-            "the operating system configures devices that do not forward",
-        );
-        let is_disabled = !node
-            .take_if("enabled", |it| it.first_arg() == "false")
-            .is_empty();
+        let message = "the operating system configures devices that do not forward";
+        report.note_dropped(&management, message);
+        let disabled = node.take_if("enabled", |it| it.first_arg() == "false");
         for device in node.find_all_mut("device-interface") {
-            if is_disabled {
+            if !disabled.is_empty() {
                 device.set("enabled", "false");
             }
             convert_device(device, report);
@@ -38,10 +34,8 @@ fn is_ha_link(interface: &Statement) -> bool {
 }
 
 fn convert_device(device: &mut Statement, report: &mut Report) {
-    report.note_dropped(
-        &device.take_if("network-interface", is_ha_link),
-        HA_LINK_ADVICE,
-    );
+    let links = device.take_if("network-interface", is_ha_link);
+    report.note_dropped(&links, HA_LINK_ADVICE);
     let disabled = device.take_if("network-interface", Statement::is_disabled);
     report.note_dropped(&disabled, "it is disabled");
     if device.child("interface-name").is_none() {
@@ -95,8 +89,6 @@ fn drop_host_services(parent: &mut Statement, report: &mut Report) {
     let removed = parent.take_if("host-service", |it| {
         matches!(it.first_arg(), "netconf" | "snmp-server")
     });
-    report.note_dropped(
-        &removed,
-        "Tandem has no such service, so the port stays closed",
-    );
+    let message = "Tandem has no such service, so the port stays closed";
+    report.note_dropped(&removed, message);
 }

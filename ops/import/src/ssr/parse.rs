@@ -23,9 +23,8 @@ impl SourceLine {
     }
 
     fn starts_with_config(&self) -> bool {
-        self.words
-            .first()
-            .is_some_and(|it| it == "config" || it == "configure")
+        let first = self.words.first();
+        first.is_some_and(|it| it == "config" || it == "configure")
     }
 
     fn error(&self, message: &str) -> ImportError {
@@ -46,17 +45,13 @@ pub(super) fn parse(text: &str) -> Result<Statement, ImportError> {
         if line.is_exit() {
             return Err(line.error("'exit' closes no block; check the indentation above it"));
         }
-        match line
-            .words
-            .split_at(usize::from(line.starts_with_config()))
-            .1
-        {
-            [] => config
-                .body
-                .extend(parse_block_body(&mut lines, &line, Some(&CONFIG), 0)?),
-            words => config
-                .body
-                .push(parse_statement(&mut lines, &line, words, Some(&CONFIG), 0)?),
+        let (_, words) = line.words.split_at(usize::from(line.starts_with_config()));
+        if words.is_empty() {
+            let body = parse_block_body(&mut lines, &line, Some(&CONFIG), 0)?;
+            config.body.extend(body);
+        } else {
+            let statement = parse_statement(&mut lines, &line, words, Some(&CONFIG), 0)?;
+            config.body.push(statement);
         }
     }
     merge_repeated_blocks(&mut config);
@@ -100,11 +95,10 @@ fn split_words(text: &str, mut open: Option<String>, words: &mut Vec<String>) ->
             ('"', None) => open = Some(String::new()),
             ('#', None) => break,
             (_, None) if c.is_whitespace() => {}
-            (_, None) => words.push(
-                [c].into_iter()
-                    .chain(chars.by_ref().take_while(|it| !it.is_whitespace()))
-                    .collect(),
-            ),
+            (_, None) => {
+                let rest = chars.by_ref().take_while(|it| !it.is_whitespace());
+                words.push([c].into_iter().chain(rest).collect());
+            }
         }
     }
     open.map(|word| word + " ")
@@ -121,13 +115,8 @@ fn parse_block_body(
         if line.is_exit() {
             return Ok(body);
         }
-        body.push(parse_statement(
-            lines,
-            &line,
-            &line.words,
-            schema,
-            depth + 1,
-        )?);
+        let statement = parse_statement(lines, &line, &line.words, schema, depth + 1)?;
+        body.push(statement);
     }
     Err(opening.error("the file ends before the 'exit' of this block"))
 }
@@ -144,15 +133,13 @@ fn parse_statement(
         return Err(line.error("blocks are nested too deeply"));
     }
     let name = words.first().map_or("", String::as_str);
+    let is_key = |parent: &Branch| parent.keys.iter().any(|key| key.name == name);
     let (schema, is_leaf) = match parent.and_then(|it| it.item(name)) {
         Some(Item::Branch(branch)) => (Some(branch), false),
         Some(Item::Leaf(_)) => (None, true),
         // Tandem has the settings of an address family one level up.
         None if name == "address-family" => (parent, false),
-        None => (
-            None,
-            parent.is_some_and(|it| it.keys.iter().any(|key| key.name == name)),
-        ),
+        None => (None, parent.is_some_and(is_key)),
     };
     let keys = key_count(parent.map_or("", |it| it.name), name, schema);
     let (own, rest) = keys
@@ -170,9 +157,8 @@ fn parse_statement(
         line.starts_with_config() && lines.peek().is_none_or(SourceLine::starts_with_config);
     result.is_block = keys.is_some() || (is_indented && !is_leaf && !is_flat);
     if !rest.is_empty() {
-        result
-            .body
-            .push(parse_statement(lines, line, rest, schema, depth + 1)?);
+        let inner = parse_statement(lines, line, rest, schema, depth + 1)?;
+        result.body.push(inner);
     } else if result.is_block && !is_flat {
         result.body = parse_block_body(lines, line, schema, depth)?;
     }

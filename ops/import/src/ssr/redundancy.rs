@@ -14,10 +14,8 @@ pub(super) fn convert_redundancy(router: &mut Statement, report: &mut Report) {
 }
 
 pub(super) fn is_shared(device: &Statement) -> bool {
-    device
-        .child("vrrp")
-        .and_then(|it| it.child_value("enabled"))
-        == Some("true")
+    let vrrp = device.child("vrrp");
+    vrrp.and_then(|it| it.child_value("enabled")) == Some("true")
 }
 
 /// Enables VRRP on the devices that have a `shared-phys-address`, with one unused VRID per address.
@@ -31,18 +29,16 @@ fn enable_vrrp(router: &mut Statement, report: &mut Report) {
         let Some(mac) = mac.filter(|_| !is_shared(device)) else {
             continue;
         };
-        let vrid = vrids
-            .entry(mac.first_arg().to_lowercase())
-            .or_insert_with(|| {
-                let vrid = unused
-                    .next()
-                    .map_or_else(|| placeholder("an unused VRID"), |it| it.to_string());
-                let message = format!(
-                    "VRRP now moves this address; check that VRID {vrid} is unused on the link"
-                );
-                report.add_note(NoteKind::Changed, mac, &message);
-                vrid
-            });
+        let entry = vrids.entry(mac.first_arg().to_lowercase());
+        let vrid = entry.or_insert_with(|| {
+            let vrid = unused.next().map(|it| it.to_string());
+            let vrid = vrid.unwrap_or_else(|| placeholder("an unused VRID"));
+            let message = format!(
+                "VRRP now moves this address; check that VRID {vrid} is unused on the link"
+            );
+            report.add_note(NoteKind::Changed, mac, &message);
+            vrid
+        });
         let vrrp = device.ensure_block("vrrp", &[]);
         vrrp.set("enabled", "true");
         vrrp.set("vrid", vrid);
@@ -55,9 +51,8 @@ fn merge_groups(router: &mut Statement, report: &mut Report) {
     for mut group in router.take("redundancy-group") {
         let message = "merged into one group of all shared interfaces";
         report.add_note(NoteKind::Changed, &group, message);
-        let priority = group
-            .take_value("priority")
-            .and_then(|it| it.parse::<u8>().ok());
+        let priority = group.take_value("priority");
+        let priority = priority.and_then(|it| it.parse::<u8>().ok());
         for member in group.take("member") {
             priorities
                 .extend(priority.map(|it| (member.first_arg().to_owned(), it.saturating_add(100))));
@@ -102,19 +97,16 @@ fn require_utility_addresses(node: &mut Statement) {
             }
         }
     }
-    let addresses = shared
-        .into_iter()
-        .flat_map(|it| it.find_all_mut("network-interface address"));
+    let devices = shared.into_iter();
+    let addresses = devices.flat_map(|it| it.find_all_mut("network-interface address"));
     require_utility_ip(addresses.collect());
 }
 
-/// Adds a utility address placeholder to the largest subnet of `addresses`, which most likely has spare addresses,
-/// unless one has a utility address.
+/// Adds a placeholder for the node's own address (`utility-ip-address`) to the largest subnet of `addresses`, which
+/// most likely has spare addresses, unless one has such an address.
 fn require_utility_ip(addresses: Vec<&mut Statement>) {
-    if addresses
-        .iter()
-        .any(|it| it.child("utility-ip-address").is_some())
-    {
+    let has_own_ip = |it: &Statement| it.child("utility-ip-address").is_some();
+    if addresses.iter().any(|it| has_own_ip(it)) {
         return;
     }
     let largest = addresses.into_iter().min_by_key(|it| {
@@ -122,9 +114,7 @@ fn require_utility_ip(addresses: Vec<&mut Statement>) {
         (length.parse::<u8>().ok(), it.first_arg().to_owned())
     });
     if let Some(address) = largest {
-        address.set(
-            "utility-ip-address",
-            &placeholder("an unused address in this subnet, for this node only"),
-        );
+        let value = placeholder("an unused address in this subnet, for this node only");
+        address.set("utility-ip-address", &value);
     }
 }

@@ -35,10 +35,8 @@ impl RoutePolicies {
     fn flatten(&mut self, statement: &Statement, above: &[&str]) {
         let words: Vec<_> = above.iter().copied().chain(statement.words()).collect();
         if let [_, kind, name, ref rest @ ..] = *words.as_slice() {
-            let (_, lines) = self
-                .entries
-                .entry((kind.to_owned(), name.to_owned()))
-                .or_insert((statement.line, Vec::new()));
+            let entry = self.entries.entry((kind.to_owned(), name.to_owned()));
+            let (_, lines) = entry.or_insert((statement.line, Vec::new()));
             lines.push(rest.iter().map(|it| (*it).to_owned()).collect());
         }
         for child in &statement.body {
@@ -56,11 +54,9 @@ impl RoutePolicies {
         ];
         let names = paths.iter().flat_map(|path| routing.args_at(path));
         let mut names: BTreeSet<_> = names.map(str::to_owned).collect();
-        let local_as = routing
-            .child("routing-protocol")
-            .and_then(|it| it.child_value("local-as"))
-            .unwrap_or_default()
-            .to_owned();
+        let bgp = routing.child("routing-protocol");
+        let local_as = bgp.and_then(|it| it.child_value("local-as"));
+        let local_as = local_as.unwrap_or_default().to_owned();
         names.retain(|name| {
             let policy = self.convert(name, &local_as);
             let is_converted = policy.is_some();
@@ -72,9 +68,8 @@ impl RoutePolicies {
             let known = neighbor.take_if("neighbor-policy", |it| {
                 it.body.iter().all(|leaf| names.contains(leaf.first_arg()))
             });
-            neighbor
-                .body
-                .extend(known.into_iter().flat_map(|it| it.body));
+            let leaves = known.into_iter().flat_map(|it| it.body);
+            neighbor.body.extend(leaves);
         }
         names
     }
@@ -110,9 +105,8 @@ impl RoutePolicies {
         let source = self.expand_lines("policy", name)?;
         for (number, lines) in (1_u32..).zip(list_entries(&source, "statement")?) {
             let statement = policy.add_block("statement", &[&(number * 10).to_string()]);
-            let is_additive = lines
-                .iter()
-                .any(|it| it == &["action", "set-community", "additive"]);
+            let additive = ["action", "set-community", "additive"];
+            let is_additive = lines.iter().any(|it| it == &additive);
             for line in &lines {
                 let has_argument = || {
                     lines.iter().any(|it| {
@@ -138,9 +132,8 @@ impl RoutePolicies {
                         filter,
                     ] => statement.body.extend(self.convert_filter(filter)?),
                     ["action", "set-local-preference", "local-preference", value] => {
-                        statement
-                            .ensure_block("set", &[])
-                            .set("local-preference", value);
+                        let set = statement.ensure_block("set", &[]);
+                        set.set("local-preference", value);
                     }
                     ["action", "modify-metric", "set", value] => {
                         statement.ensure_block("set", &[]).set("med", value);
@@ -148,15 +141,12 @@ impl RoutePolicies {
                     ["action", "modify-as-path", "prepend", path]
                         if path.split(' ').all(|it| it == local_as) =>
                     {
-                        statement
-                            .ensure_block("set", &[])
-                            .set("prepend", &path.split(' ').count().to_string());
+                        let count = path.split(' ').count().to_string();
+                        statement.ensure_block("set", &[]).set("prepend", &count);
                     }
                     ["action", "set-community", "community-attribute", value] if is_additive => {
-                        statement
-                            .ensure_block("set", &[])
-                            .body
-                            .push(Statement::new("community", &[value]));
+                        let set = statement.ensure_block("set", &[]);
+                        set.add_leaf("community", value);
                     }
                     _ => return None,
                 }
@@ -193,9 +183,8 @@ impl RoutePolicies {
 /// Groups the flat `lines` by entry of `list`, in source order. Returns `None` if some belong to other settings.
 fn list_entries<'a>(lines: &'a [Vec<String>], list: &str) -> Option<Vec<Vec<Vec<&'a str>>>> {
     let is_label = |words: &[String]| {
-        words
-            .first()
-            .is_none_or(|it| ["name", "type", "description"].contains(&it.as_str()))
+        let first = words.first();
+        first.is_none_or(|it| ["name", "type", "description"].contains(&it.as_str()))
     };
     let (mut entries, mut positions) = (Vec::new(), HashMap::new());
     for line in lines.iter().filter(|it| !is_label(it)) {
@@ -205,9 +194,8 @@ fn list_entries<'a>(lines: &'a [Vec<String>], list: &str) -> Option<Vec<Vec<Vec<
         let position = *positions.entry(name).or_insert(entries.len());
         entries.resize_with(positions.len(), Vec::new);
         if !is_label(rest) {
-            entries
-                .get_mut(position)?
-                .push(rest.iter().map(String::as_str).collect());
+            let words = rest.iter().map(String::as_str).collect();
+            entries.get_mut(position)?.push(words);
         }
     }
     Some(entries)

@@ -34,19 +34,15 @@ pub(super) fn convert_routing(
             id = id.or_else(|| protocol.take_value("router-id"));
             protocol.take_if("router-id", |it| Some(it.first_arg()) == id.as_deref());
             let removed = protocol.take_if("redistribute", |it| it.first_arg() == "service");
-            report.note_dropped(
-                &removed,
-                "announce the prefixes with 'network' or static routes",
-            );
+            let message = "announce the prefixes with 'network' or static routes";
+            report.note_dropped(&removed, message);
             // Without its policy, a redistribution would announce more than before.
             let removed = protocol.take_if("redistribute", |it| {
                 it.child_value("policy")
                     .is_some_and(|name| !converted.contains(name))
             });
-            report.note_dropped(
-                &removed,
-                "its policy is not carried over, so these routes are not announced",
-            );
+            let message = "its policy is not carried over, so these routes are not announced";
+            report.note_dropped(&removed, message);
         }
         if let Some(id) = id {
             routing.set_default("router-id", &id);
@@ -162,10 +158,8 @@ fn remove_other_families(neighbor: &mut Statement, report: &mut Report) {
         return;
     };
     if neighbor.child("address-family").is_some() {
-        return report.note_dropped(
-            &others,
-            "a neighbor exchanges only the unicast routes of its own IP version",
-        );
+        let message = "a neighbor exchanges only the unicast routes of its own IP version";
+        return report.note_dropped(&others, message);
     }
     let message = format!("not carried over: the neighbor would exchange {own} routes instead");
     for family in &others {

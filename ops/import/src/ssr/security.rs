@@ -45,10 +45,9 @@ pub(super) fn convert_security(authority: &mut Statement, report: &mut Report) {
                 report.add_note(NoteKind::Security, cipher, &message);
             }
         }
-        policy.ensure_block("key", &["1"]).set_default(
-            "secret",
-            &placeholder("a secret from 'openssl rand -hex 32', the same on all peers"),
-        );
+        let secret = placeholder("a secret from 'openssl rand -hex 32', the same on all peers");
+        let key = policy.ensure_block("key", &["1"]);
+        key.set_default("secret", &secret);
     }
 }
 

@@ -10,9 +10,8 @@ pub(super) fn convert_services(authority: &mut Statement, report: &mut Report) {
     for router in authority.find_all_mut("router") {
         omit_disabled_routes(router, report);
     }
-    for relay in authority.take_if("service", |it| {
-        it.child_value("application-type") == Some("dhcp-relay")
-    }) {
+    let is_relay = |it: &Statement| it.child_value("application-type") == Some("dhcp-relay");
+    for relay in authority.take_if("service", is_relay) {
         let message = "replaced by 'dhcp-relay' on the interfaces whose tenant it names and allows";
         report.add_note(NoteKind::Changed, &relay, message);
         for restriction in relay.find_all("applies-to") {
@@ -28,18 +27,14 @@ pub(super) fn convert_services(authority: &mut Statement, report: &mut Report) {
     for service in authority.find_all_mut("service") {
         service.take_if("application-type", |it| it.first_arg() == "generic");
         if service.child_value("scope") != Some("public") {
-            let removed = service.take("tenant");
-            report.note_dropped(
-                &removed,
-                "add an access-policy if this tenant needs the service",
-            );
+            let message = "add an access-policy if this tenant needs the service";
+            report.note_dropped(&service.take("tenant"), message);
         }
         convert_transports(service);
     }
-    authority
-        .find_all_mut("session-type")
-        .into_iter()
-        .for_each(convert_transports);
+    for session_type in authority.find_all_mut("session-type") {
+        convert_transports(session_type);
+    }
     for policy in authority.find_all_mut("service-policy") {
         for (position, vector) in (0..).zip(policy.find_all_mut("vector")) {
             match vector.child_value("priority") {
@@ -114,41 +109,26 @@ fn convert_relay(relay: &Statement, router: &mut Statement, report: &mut Report)
     let deliveries = router.take_if("service-route", |it| {
         it.child_value("service-name") == Some(relay.first_arg())
     });
-    report.note_dropped(
-        &deliveries,
-        "the relay reaches its servers by the routing table",
-    );
+    let message = "the relay reaches its servers by the routing table";
+    report.note_dropped(&deliveries, message);
     if relay.is_disabled() {
         return;
     }
     let restriction = relay.child("applies-to").and_then(|it| it.line);
-    let servers: Vec<_> = deliveries
+    let paths = ["nat-target", "next-hop target-address"];
+    let servers = deliveries
         .iter()
-        .flat_map(|it| {
-            [
-                it.find_all("nat-target"),
-                it.find_all("next-hop target-address"),
-            ]
-            .concat()
-        })
-        .map(|it| {
-            restriction.map_or_else(
-                || it.first_arg().to_owned(),
-                |line| review_placeholder(it.first_arg(), line),
-            )
-        })
-        .map(|server| Statement::new("dhcp-relay", &[&server]))
+        .flat_map(|it| paths.iter().flat_map(move |path| it.args_at(path)));
+    let servers = servers
+        .map(|it| restriction.map_or_else(|| it.to_owned(), |line| review_placeholder(it, line)));
+    let servers: Vec<_> = servers
+        .map(|it| Statement::new("dhcp-relay", &[&it]))
         .collect();
     let mut allowed = relay.find_all("access-policy");
-    allowed.retain(|it| {
-        it.child_value("permission")
-            .is_none_or(|permission| permission == "allow")
-    });
+    allowed.retain(|it| it.child_value("permission").is_none_or(|it| it == "allow"));
     for interface in router.find_all_mut("node device-interface network-interface") {
-        if allowed
-            .iter()
-            .any(|it| interface.child_value("tenant") == Some(it.first_arg()))
-        {
+        let tenant = interface.child_value("tenant");
+        if allowed.iter().any(|it| tenant == Some(it.first_arg())) {
             interface.body.extend(servers.iter().cloned());
         }
     }

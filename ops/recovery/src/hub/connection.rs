@@ -16,7 +16,6 @@ const MAX_CONNECTIONS_PER_IP: usize = 50;
 pub(super) struct Connection {
     pub(super) address: IpAddr,
     pub(super) session: Option<SessionId>,
-    /// Whether the client has sent a request.
     pub(super) has_sent_request: bool,
     pub(super) opened_at: Instant,
     pub(super) last_seen: Instant,
@@ -34,9 +33,11 @@ impl Hub {
     pub(super) fn open_connection(&mut self, id: ConnectionId, address: IpAddr) {
         let (all, network) = (self.connections.values(), address_limit_key(address));
         let same = all.filter(|it| address_limit_key(it.address) == network);
+        let limits = &self.config.limits;
         let is_over_address_limit =
-            !self.config.limits.trusts(address) && same.count() >= MAX_CONNECTIONS_PER_IP;
-        if !is_over_address_limit && self.connections.len() >= self.config.limits.max_connections {
+            !limits.trusts(address) && same.count() >= MAX_CONNECTIONS_PER_IP;
+        let max = limits.max_connections;
+        if !is_over_address_limit && self.connections.len() >= max {
             // Evict the oldest unauthenticated connection, so that such connections cannot lock out clients with a key.
             let is_authenticated = |it: &Connection| {
                 let session = it.session.as_ref().and_then(|id| self.sessions.get(id));
@@ -50,13 +51,9 @@ impl Hub {
                 self.close_connection(*oldest, CloseReason::SERVER_FULL);
             }
         }
-        if is_over_address_limit
-            || self.is_shut_down
-            || self.connections.len() >= self.config.limits.max_connections
-        {
-            return self
-                .actions
-                .push(Action::Close(id, CloseReason::SERVER_FULL));
+        if is_over_address_limit || self.is_shut_down || self.connections.len() >= max {
+            let close = Action::Close(id, CloseReason::SERVER_FULL);
+            return self.actions.push(close);
         }
         let now = self.encoder.now.at;
         let connection = Connection {

@@ -31,12 +31,9 @@ impl Hub {
             taken: Vec::new(),
         };
         let verdict = match request.matter {
-            RequestKind::Claim {
-                asked: resumption,
-                principal,
-            } => {
+            RequestKind::Claim { asked, principal } => {
                 self.set_peer_incarnation(Some(request.life));
-                self.grant_handover(&resumption, &principal, request.life)
+                self.grant_handover(&asked, &principal, request.life)
                     .unwrap_or_else(ReplyKind::Refused)
             }
             RequestKind::Shipment { .. } if is_late => receipt,
@@ -138,7 +135,7 @@ impl Hub {
         Some(self.install_replica(copy, false))
     }
 
-    /// Hands a session over to the peer. A repeated claim is granted again, because the first reply may have been lost.
+    /// Hands a session over to the peer. A repeated request is granted again, since the first reply may be lost.
     fn grant_handover(
         &mut self,
         resumption: &RecoveryParams,
@@ -157,9 +154,8 @@ impl Hub {
             session.record.generation += 1;
             session_update(&session.record, &session.cache, None, &self.config.node)
         } else {
-            let copy = self
-                .replicas
-                .find_by_token(&resumption.token, principal, now);
+            let token = &resumption.token;
+            let copy = self.replicas.find_by_token(token, principal, now);
             let copy = copy.ok_or(RequestError::TokenUnknown)?;
             if copy.owner != self.config.node && copy.incarnation == incarnation {
                 return Ok(ReplyKind::Yours);
@@ -182,10 +178,8 @@ impl Hub {
 
     fn install_replica(&mut self, replica: SessionReplica, is_replicated: bool) -> String {
         let mut record = replica.record;
-        record.subscriptions = std::mem::take(&mut record.subscriptions)
-            .into_iter()
-            .map(|it| it.reset_after_move(&self.feeds))
-            .collect();
+        let old = std::mem::take(&mut record.subscriptions).into_iter();
+        record.subscriptions = old.map(|it| it.reset_after_move(&self.feeds)).collect();
         let presence =
             AttachmentState::detached(self.encoder.now.at, self.config.limits.session_ttl);
         let mut session = Session::new(record, replica.cache, presence);

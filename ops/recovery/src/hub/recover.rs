@@ -64,7 +64,7 @@ impl Hub {
         };
         let obstacle = self.precondition_error(&resumption, &principal);
         let started_at = self.encoder.now.at;
-        let claim = PendingRecovery {
+        let pending = PendingRecovery {
             header,
             resumption,
             principal,
@@ -73,21 +73,20 @@ impl Hub {
             request_number: None,
             deferred_requests: Vec::new(),
         };
-        let local = self.find_local_session(&claim.resumption, &claim.principal.id);
+        let local = self.find_local_session(&pending.resumption, &pending.principal.id);
         let must_ask = local.is_none() && self.replicas.peer_liveness == PeerLiveness::Reachable;
         let request = RequestKind::Claim {
-            asked: claim.resumption.clone(),
-            principal: claim.principal.id.clone(),
+            asked: pending.resumption.clone(),
+            principal: pending.principal.id.clone(),
         };
-        self.pending_recoveries.insert(id, claim);
+        self.pending_recoveries.insert(id, pending);
         if let Some(refusal) = obstacle {
             return self.finish_recovery(id, Err(refusal));
         }
         if must_ask {
-            let request_number = self.send_to_peer(request);
-            self.pending_recoveries
-                .entry(id)
-                .and_modify(|claim| claim.request_number = Some(request_number));
+            let number = self.send_to_peer(request);
+            let pending = self.pending_recoveries.entry(id);
+            pending.and_modify(|it| it.request_number = Some(number));
         }
         self.try_finish_recovery(id);
     }
@@ -157,16 +156,12 @@ impl Hub {
             AttachmentState::Detached { since, until } => Some((*since, until)),
             AttachmentState::Attached(_) => None,
         });
-        for (since, until) in detached
-            .chain(
-                self.replicas
-                    .orphan_period_mut(&resumption.token, principal),
-            )
-            .filter(|(_, until)| **until > now)
-        {
-            *until = (now + wait + ttl)
-                .min(since + ttl + MAX_TTL_EXTENSION)
-                .max(*until);
+        let replica = self
+            .replicas
+            .orphan_period_mut(&resumption.token, principal);
+        for (since, until) in detached.chain(replica).filter(|(_, until)| **until > now) {
+            let latest = since + ttl + MAX_TTL_EXTENSION;
+            *until = (now + wait + ttl).min(latest).max(*until);
         }
     }
 
@@ -175,16 +170,14 @@ impl Hub {
         resumption: &RecoveryParams,
         principal: &str,
     ) -> Option<&Session> {
-        self.sessions
-            .values()
-            .find(|it| it.record.matches_token(&resumption.token, principal))
+        let mut sessions = self.sessions.values();
+        sessions.find(|it| it.record.matches_token(&resumption.token, principal))
     }
 
     /// Whether a recovery with this token is pending on this node.
     pub(super) fn is_recovery_pending(&self, resumption: &RecoveryParams, principal: &str) -> bool {
-        self.pending_recoveries
-            .values()
-            .any(|it| it.resumption.token == resumption.token && it.principal.id == principal)
+        let mut pending = self.pending_recoveries.values();
+        pending.any(|it| it.resumption.token == resumption.token && it.principal.id == principal)
     }
 
     pub(super) fn try_finish_recoveries(&mut self) {
@@ -195,17 +188,16 @@ impl Hub {
 
     /// Completes the pending recovery of connection `id`, if its outcome can be decided now.
     pub(super) fn try_finish_recovery(&mut self, id: ConnectionId) {
-        let (Some(claim), now) = (self.pending_recoveries.get(&id), self.encoder.now.at) else {
+        let (Some(pending), now) = (self.pending_recoveries.get(&id), self.encoder.now.at) else {
             return;
         };
-        let (resumption, is_late) = (&claim.resumption, now >= claim.deadline);
-        if let Some(session) = self.find_local_session(resumption, &claim.principal.id) {
-            let found = session
-                .check_recovery(resumption, now)
-                .map(|()| (session.record.id.clone(), None));
+        let (resumption, is_late) = (&pending.resumption, now >= pending.deadline);
+        if let Some(session) = self.find_local_session(resumption, &pending.principal.id) {
+            let checked = session.check_recovery(resumption, now);
+            let found = checked.map(|()| (session.record.id.clone(), None));
             return self.finish_recovery(id, found);
         }
-        let (token, principal) = (&resumption.token, &claim.principal.id);
+        let (token, principal) = (&resumption.token, &pending.principal.id);
         let found = match self.replicas.find_by_token(token, principal, now) {
             Some(copy) if self.replicas.may_promote(copy) => {
                 match check_replay_possible(&copy.cache, resumption.last_seq) {
@@ -213,7 +205,7 @@ impl Hub {
                     Ok(()) | Err(_) => Ok((copy.record.id.clone(), true)),
                 }
             }
-            None if claim.request_number.is_none() || is_late => Err(RequestError::TokenUnknown),
+            None if pending.request_number.is_none() || is_late => Err(RequestError::TokenUnknown),
             Some(_) | None if !is_late => return,
             Some(_) | None if self.replicas.peer_liveness == PeerLiveness::Reachable => {
                 Err(RequestError::TokenInUse)
@@ -242,19 +234,19 @@ impl Hub {
         id: ConnectionId,
         found: Result<(SessionId, Option<PreviousOwner>), RequestError>,
     ) {
-        let Some(mut claim) = self.pending_recoveries.remove(&id) else {
+        let Some(mut pending) = self.pending_recoveries.remove(&id) else {
             return;
         };
-        let by = Some(claim.principal.name.clone());
-        let deferred = std::mem::take(&mut claim.deferred_requests);
+        let by = Some(pending.principal.name.clone());
+        let deferred = std::mem::take(&mut pending.deferred_requests);
         let has_moved = matches!(found, Ok((_, Some(_))));
-        let took = self.encoder.now.at - claim.started_at;
+        let took = self.encoder.now.at - pending.started_at;
         let outcome = found.and_then(|(session, origin)| {
-            self.attach_recovered(id, &claim, &session, origin.as_ref())
+            self.attach_recovered(id, &pending, &session, origin.as_ref())
         });
         self.record_recovery_attempt(id, by, outcome.as_ref().copied(), (has_moved, took));
         if let Err(refusal) = outcome {
-            self.send_error(id, &claim.header, &refusal);
+            self.send_error(id, &pending.header, &refusal);
         }
         for (request, principal) in deferred {
             self.handle_request(id, request, principal);

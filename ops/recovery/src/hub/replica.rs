@@ -18,9 +18,9 @@ pub(super) struct ReplicationState {
     pub(super) incarnation: u64,
     pub(super) peer_liveness: PeerLiveness,
     pub(super) unreachable_since: Instant,
-    /// The incarnation of the peer's hub, unless it has announced its shutdown.
+    /// The random ID that the peer's WebSocket server chose at its start, unless it has announced its shutdown.
     pub(super) peer_incarnation: Option<u64>,
-    /// The incarnation and number of the peer's last batch, to detect a timed-out batch that arrives late.
+    /// The sender's instance ID and the number of the peer's last batch, to detect a timed-out batch that arrives late.
     pub(super) last_peer_batch: (u64, u64),
     pub(super) peer_sessions: BTreeMap<SessionId, SessionReplica>,
     /// Whether the peer has a replica of every recoverable session and acknowledges batches in time.
@@ -119,10 +119,7 @@ impl ReplicationState {
     }
 
     pub(super) fn cached_bytes(&self) -> usize {
-        self.peer_sessions
-            .values()
-            .map(|copy| copy.cache.bytes())
-            .sum()
+        self.peer_sessions.values().map(|it| it.cache.bytes()).sum()
     }
 
     pub(super) fn find_by_token(
@@ -131,11 +128,8 @@ impl ReplicationState {
         principal: &str,
         now: Instant,
     ) -> Option<&SessionReplica> {
-        let mut living = self
-            .peer_sessions
-            .values()
-            .filter(|it| it.is_unexpired(now));
-        living.find(|it| it.record.matches_token(token, principal))
+        let mut copies = self.peer_sessions.values();
+        copies.find(|it| it.is_unexpired(now) && it.record.matches_token(token, principal))
     }
 
     pub(super) fn orphan_period_mut(
@@ -145,9 +139,8 @@ impl ReplicationState {
     ) -> Option<(Instant, &mut Instant)> {
         let mut copies = self.peer_sessions.values_mut();
         let copy = copies.find(|it| it.record.matches_token(token, principal))?;
-        copy.orphan_period
-            .as_mut()
-            .map(|(since, until)| (*since, until))
+        let (since, until) = copy.orphan_period.as_mut()?;
+        Some((*since, until))
     }
 
     /// Whether the replica may be promoted: its owner is dead, has restarted or has shut down.

@@ -46,23 +46,19 @@ impl Hub {
         if !is_wanted {
             replicas.dirty_sessions.clear();
         }
-        let has_roster = now >= replicas.next_session_list_at || !replicas.is_in_sync;
-        if replicas.in_flight.is_some()
-            || now < replicas.retry_at
-            || replicas.dirty_sessions.is_empty()
-                && replicas.ended_sessions.is_empty()
-                && !has_roster
-        {
+        let has_list = now >= replicas.next_session_list_at || !replicas.is_in_sync;
+        let is_unchanged = replicas.dirty_sessions.is_empty() && replicas.ended_sessions.is_empty();
+        if replicas.in_flight.is_some() || now < replicas.retry_at || is_unchanged && !has_list {
             return;
         }
         let (parcels, sessions) = self.build_batch();
-        let roster = has_roster.then(|| self.session_ids(|it| is_wanted && it.is_recoverable()));
+        let roster = has_list.then(|| self.session_ids(|it| is_wanted && it.is_recoverable()));
         let replicas = &mut self.replicas;
-        if has_roster {
+        if has_list {
             replicas.next_session_list_at = now + SESSION_LIST_INTERVAL;
         }
         let ended_sessions = std::mem::take(&mut replicas.ended_sessions);
-        let is_complete = replicas.dirty_sessions.is_empty() && has_roster;
+        let is_complete = replicas.dirty_sessions.is_empty() && has_list;
         let number = self.send_to_peer(RequestKind::Shipment {
             parcels,
             ended: ended_sessions.clone(),

@@ -49,8 +49,8 @@ impl Hub {
         }
         let outcome = match (body, self.duplicate_response(id, &header)) {
             (Ok(RequestBody::Ping), _) => {
-                return self
-                    .send_unsequenced(id, &build_response(&header, json!({ "type": "pong" })));
+                let pong = build_response(&header, json!({ "type": "pong" }));
+                return self.send_unsequenced(id, &pong);
             }
             (Ok(body @ RequestBody::Ack(_)), _) | (Ok(body), None) => {
                 self.execute_request(id, &header, body, principal)
@@ -58,9 +58,7 @@ impl Hub {
             (_, Some(fields)) => return self.respond(id, &header, fields),
             (Err(refusal), None) => Err(refusal),
         };
-        let fields = outcome
-            .clone()
-            .unwrap_or_else(|refusal| Some(refusal.fields()));
+        let fields = outcome.clone().unwrap_or_else(|it| Some(it.fields()));
         if let (Some(number), Some(fields), Some((session, _))) =
             (header.client_seq, fields, self.touch_session(id))
         {
@@ -136,9 +134,8 @@ impl Hub {
         body: RequestBody,
         principal: Option<Principal>,
     ) -> RequestOutcome {
-        let role = self
-            .touch_session(id)
-            .map_or(Role::Anonymous, |(session, _)| session.record.role());
+        let touched = self.touch_session(id);
+        let role = touched.map_or(Role::Anonymous, |(session, _)| session.record.role());
         let is_public = |requests: &[SubscriptionRequest]| matches!(requests, [only] if only.topic.channel == Channel::System);
         match body {
             RequestBody::Auth if role > Role::Anonymous => Err(RequestError::SecondAuth),
@@ -197,10 +194,8 @@ impl Hub {
         principal: &Principal,
         except: Option<&SessionId>,
     ) -> bool {
-        let attached = self
-            .sessions
-            .values()
-            .filter(|it| it.attachment().is_some());
+        let sessions = self.sessions.values();
+        let attached = sessions.filter(|it| it.attachment().is_some());
         let others = attached.filter(|it| Some(&it.record.id) != except);
         let theirs = others.filter(|it| it.record.belongs_to(&principal.id));
         theirs.count() >= self.config.limits.connections_per_key
@@ -237,15 +232,13 @@ impl Hub {
     }
 
     fn enable_recovery(&mut self, id: ConnectionId) -> RequestOutcome {
-        let is_full = self
-            .touch_session(id)
-            .and_then(|(it, _)| it.record.principal.clone())
-            .is_some_and(|it| self.is_at_session_limit(&it));
+        let touched = self.touch_session(id);
+        let principal = touched.and_then(|(it, _)| it.record.principal.clone());
+        let is_full = principal.is_some_and(|it| self.is_at_session_limit(&it));
         let parameters = self.recovery_parameters();
         let is_offered = self.config.limits.offers_recovery;
-        let (session, encoder) = self
-            .touch_session(id)
-            .ok_or(RequestError::Unauthenticated)?;
+        let touched = self.touch_session(id);
+        let (session, encoder) = touched.ok_or(RequestError::Unauthenticated)?;
         if let Some(wait) = session.enable_limiter.retry_after(encoder.now.at) {
             return Err(RequestError::RateLimited(wait));
         }
@@ -270,11 +263,9 @@ impl Hub {
 
     fn disable_recovery(&mut self, id: ConnectionId, is_logout: bool) -> Value {
         if let Some((session, _)) = self.touch_session(id) {
-            (
-                session.token,
-                session.record.previous,
-                session.replicated_seq,
-            ) = (None, None, None);
+            session.token = None;
+            session.record.previous = None;
+            session.replicated_seq = None;
             if let (true, AttachmentState::Attached(attachment)) =
                 (is_logout, &mut session.attachment_state)
             {

@@ -18,24 +18,23 @@ impl Hub {
     pub(super) fn attach_recovered(
         &mut self,
         id: ConnectionId,
-        claim: &PendingRecovery,
+        pending: &PendingRecovery,
         name: &SessionId,
         origin: Option<&PreviousOwner>,
     ) -> Result<u64, RequestError> {
-        let (resumption, now) = (&claim.resumption, self.encoder.now.at);
+        let (resumption, now) = (&pending.resumption, self.encoder.now.at);
         self.detach_session(name, CloseReason::TAKEN_OVER);
-        let fields = merge_objects(
-            self.recovery_parameters(),
-            json!({ "node": self.config.node, "previous_node": origin.map_or(&self.config.node, |it| &it.owner) }),
-        );
+        let previous = origin.map_or(&self.config.node, |it| &it.owner);
+        let nodes = json!({ "node": self.config.node, "previous_node": previous });
+        let fields = merge_objects(self.recovery_parameters(), nodes);
         let (Some(session), Some(connection)) =
             (self.sessions.get_mut(name), self.connections.get_mut(&id))
         else {
             return Err(RequestError::TokenUnknown);
         };
         connection.session = Some(name.clone());
-        connection.credential_expiry = claim.principal.ends_in.map(|time| (now + time, false));
-        session.record.principal = Some(claim.principal.clone());
+        connection.credential_expiry = pending.principal.ends_in.map(|time| (now + time, false));
+        session.record.principal = Some(pending.principal.clone());
         let dropped = session.drop_forbidden_topics();
         let owner_stopped = origin.is_none_or(|it| it.owner_stopped);
         let gap = resync_after_gap(session, resumption.last_seq, owner_stopped);
@@ -63,7 +62,7 @@ impl Hub {
             "last_seq_id": barrier, "buffered_messages_count": replayed, "resent_snapshot_messages_count": barrier - 1 - from - replayed,
         });
         let fields = merge_objects(merge_objects(fields, outcome), gap.unwrap_or_default());
-        self.respond(id, &claim.header, fields);
+        self.respond(id, &pending.header, fields);
         Ok(replayed)
     }
 }

@@ -32,19 +32,15 @@ impl Hub {
         if let Some(index) = requests.iter().position(|it| it.topic.least_role() > role) {
             return Err(RequestError::Forbidden(index));
         }
-        let had = self
-            .touch_session(id)
-            .map(|(session, _)| session.record.subscriptions.as_slice())
-            .unwrap_or_default();
-        let new = requests
-            .iter()
-            .filter(|request| had.iter().all(|it| it.topic != request.topic));
-        let weights: Vec<_> = new
-            .map(|request| request.topic.json_len())
-            .chain(had.iter().map(|it| it.weight))
-            .collect();
-        if requests.len().max(weights.len()) > MAX_SUBSCRIPTIONS
-            || weights.iter().sum::<usize>() > MAX_TOTAL_QUERY_BYTES
+        let touched = self.touch_session(id);
+        let old = touched.map(|(session, _)| session.record.subscriptions.as_slice());
+        let old = old.unwrap_or_default();
+        let topics = requests.iter().map(|request| &request.topic);
+        let new = topics.filter(|topic| old.iter().all(|it| it.topic != **topic));
+        let old_sizes = old.iter().map(|it| it.weight);
+        let sizes: Vec<_> = new.map(Topic::json_len).chain(old_sizes).collect();
+        if requests.len().max(sizes.len()) > MAX_SUBSCRIPTIONS
+            || sizes.iter().sum::<usize>() > MAX_TOTAL_QUERY_BYTES
         {
             return Err(RequestError::TooManySubscriptions);
         }
@@ -77,15 +73,13 @@ impl Hub {
                 json!({ "channel": channel, "subscription_id": old.id, "already": true })
             } else {
                 let name = format!("{}-{}", session.cache.last_seq() + 1, results.len());
-                let found = if request.resume_from.is_none() {
-                    Value::Null
-                } else {
-                    json!({ "recovered": is_found })
-                };
+                let found = request
+                    .resume_from
+                    .map(|_| json!({ "recovered": is_found }));
                 let skips_snapshot = skips_snapshot || is_found;
                 let result = json!({ "channel": channel, "subscription_id": name });
                 all.push(Subscription::new(name, topic, cursor, skips_snapshot));
-                merge_objects(result, found)
+                merge_objects(result, found.unwrap_or_default())
             });
         }
         if let Some(session) = self.connections.get(&id).and_then(|it| it.session.as_ref()) {
@@ -126,8 +120,7 @@ impl Hub {
 }
 
 pub(super) fn subscriptions_json(subscriptions: &[Subscription]) -> Vec<Value> {
-    subscriptions
-        .iter()
-        .map(|it| merge_objects(json!(it.topic), json!({ "subscription_id": it.id })))
-        .collect()
+    let entry =
+        |it: &Subscription| merge_objects(json!(it.topic), json!({ "subscription_id": it.id }));
+    subscriptions.iter().map(entry).collect()
 }

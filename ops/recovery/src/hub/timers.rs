@@ -52,15 +52,11 @@ impl Hub {
         }
         self.enforce_cache_limit();
         self.replicas.remove_expired(now);
-        self.replicas
-            .dirty_sessions
-            .retain(|id| self.sessions.contains_key(id));
-        self.recovery_limiters
-            .retain(|_, attempts| !attempts.is_idle(now));
-        let wanted = self.required_channels();
-        self.feeds
-            .tables
-            .retain(|channel, _| wanted.channels.contains_key(channel));
+        let dirty = &mut self.replicas.dirty_sessions;
+        dirty.retain(|id| self.sessions.contains_key(id));
+        self.recovery_limiters.retain(|_, it| !it.is_idle(now));
+        let wanted = self.required_channels().channels;
+        self.feeds.tables.retain(|it, _| wanted.contains_key(it));
     }
 
     fn check_deadlines(&mut self, id: ConnectionId) -> Result<(), CloseReason> {
@@ -140,9 +136,8 @@ impl Hub {
             let follows = at.is_some_and(|at| connection.opened_at < at)
                 && session.is_some_and(Session::is_recoverable);
             connection.redirect_at = follows.then(|| {
-                let before = clients_per_address
-                    .entry(address_limit_key(connection.address))
-                    .or_default();
+                let key = address_limit_key(connection.address);
+                let before = clients_per_address.entry(key).or_default();
                 let waves = *before / REDIRECT_RATE_PER_ADDRESS.0;
                 *before += u32::from(!self.config.limits.trusts(connection.address));
                 let wait = u64::try_from(self.encoder.next_random() % REDIRECT_SPREAD.as_millis())

@@ -116,9 +116,8 @@ fn parse_prefix(text: String) -> Result<IpNet, InvalidFilter> {
 
 fn parse_session_id(text: String) -> Result<SessionId, InvalidFilter> {
     let digits = text.replace('-', "");
-    let id = u128::from_str_radix(&digits, 16)
-        .ok()
-        .filter(|_| digits.len() == 32);
+    let id = u128::from_str_radix(&digits, 16).ok();
+    let id = id.filter(|_| digits.len() == 32);
     id.map(SessionId).ok_or(InvalidFilter::Id(text))
 }
 
@@ -127,11 +126,7 @@ impl TryFrom<ShowSessionsRequest> for SessionFilter {
 
     fn try_from(request: ShowSessionsRequest) -> Result<Self, InvalidFilter> {
         let port = |port| u16::try_from(port).map_err(|_| InvalidFilter::Port(port));
-        let protocol = |number| {
-            u8::try_from(number)
-                .map(Protocol)
-                .map_err(|_| InvalidFilter::Protocol(number))
-        };
+        let protocol = |it| u8::try_from(it).map_err(|_| InvalidFilter::Protocol(it));
         Ok(Self {
             limit: row_limit(request.limit),
             svr_only: request.by_peer,
@@ -139,7 +134,7 @@ impl TryFrom<ShowSessionsRequest> for SessionFilter {
             id: request.id.map(parse_session_id).transpose()?,
             service: request.service.map(Name::from),
             tenant: request.tenant.map(Name::from),
-            protocol: request.protocol.map(protocol).transpose()?,
+            protocol: request.protocol.map(protocol).transpose()?.map(Protocol),
             address: request.address.map(parse_prefix).transpose()?,
             port: request.port.map(port).transpose()?,
         })

@@ -14,7 +14,7 @@ use super::filter::SessionFilter;
 #[derive(Debug)]
 pub struct SessionCollector {
     filter: SessionFilter,
-    /// The selected sessions in rank order, each with its bandwidth.
+    /// The selected sessions, oldest or busiest first, each with its bandwidth in bits per second.
     selected: BTreeMap<(u64, SessionId), (SessionRecord, u64)>,
     total: u64,
     matched: u64,
@@ -44,12 +44,8 @@ impl SessionCollector {
             (record.opened_unix_ms, record.id)
         };
         let is_full = self.selected.len() >= self.filter.limit;
-        if is_full
-            && self
-                .selected
-                .last_key_value()
-                .is_none_or(|(last, _)| rank > *last)
-        {
+        let last = || self.selected.last_key_value();
+        if is_full && last().is_none_or(|(last, _)| rank > *last) {
             return;
         }
         self.selected.insert(rank, (record, bandwidth));
@@ -58,7 +54,7 @@ impl SessionCollector {
         }
     }
 
-    /// The IDs of the selected sessions, in rank order.
+    /// The IDs of the selected sessions, oldest or busiest first.
     pub fn ids(&self) -> Vec<SessionId> {
         self.selected.keys().map(|(_, id)| *id).collect()
     }
@@ -102,14 +98,12 @@ fn session_to_proto(
         ..flow_to_proto(&record.forward, name(record.ingress), record.source_nat())
     };
     let is_redirected = record.peering.is_none() && record.reverse.src != record.forward.dst;
+    let nat = is_redirected.then_some(record.forward.dst);
     let reverse = Flow {
         volume: volume(Direction::Reverse),
-        ..flow_to_proto(
-            &record.reverse,
-            name(record.forward_hop.interface),
-            is_redirected.then_some(record.forward.dst),
-        )
+        ..flow_to_proto(&record.reverse, name(record.forward_hop.interface), nat)
     };
+    let peering = record.peering.as_deref();
     Session {
         id: record.id.to_string(),
         service: record.service.to_string(),
@@ -123,10 +117,7 @@ fn session_to_proto(
         uptime_ms: now_unix_ms.saturating_sub(record.opened_unix_ms),
         forward: Some(forward),
         reverse: Some(reverse),
-        peer: record
-            .peering
-            .as_deref()
-            .map(|it| peering_to_proto(record, it)),
+        peer: peering.map(|it| peering_to_proto(record, it)),
         ..Session::default()
     }
 }

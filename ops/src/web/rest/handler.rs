@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::HttpBody as _;
+use axum::body::{Body, Bytes, HttpBody as _};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
 use axum::response::{AppendHeaders, IntoResponse as _, Response};
@@ -25,7 +25,6 @@ use crate::web::state::{HttpState, header_text};
 pub(in crate::web) const DEFAULT_PAGE_ROWS: u64 = 100;
 pub(in crate::web) const MAX_PAGE_ROWS: u64 = 1_000;
 pub(in crate::web) const MAX_OFFSET: u64 = 10_000;
-/// Timeout for reading a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay before serving a page at a large offset. Such a page reads all preceding rows on the shared server thread, so
 /// other clients need time in between.
@@ -82,9 +81,8 @@ async fn execute_idempotently(
     caller: Caller,
     request: Request,
 ) -> Result<Response, ProblemDetails> {
-    let Some(key) =
-        header_text(request.headers(), "idempotency-key").filter(|_| route.takes_idempotency_key())
-    else {
+    let key = header_text(request.headers(), "idempotency-key");
+    let Some(key) = key.filter(|_| route.takes_idempotency_key()) else {
         return execute_route(state, route, caller, request).await;
     };
     let holder = state.authenticate_client(&request)?;
@@ -101,18 +99,15 @@ async fn execute_idempotently(
         return Ok(reply);
     }
     let (own, request) = (Arc::clone(state), Request::from_parts(head, body.into()));
-    let followed = state.idempotency.run_to_completion(
-        async move {
-            let reply = execute_route(&own, route, caller, request)
-                .await
-                .into_response();
-            own.idempotency.store_reply(&key, reply).await
-        }
-        .in_current_span(),
-    );
-    followed
-        .await
-        .map_err(|_| tonic::Status::internal("the request failed").into())
+    let execution = async move {
+        let reply = execute_route(&own, route, caller, request)
+            .await
+            .into_response();
+        own.idempotency.store_reply(&key, reply).await
+    };
+    let cache = &state.idempotency;
+    let reply = cache.run_to_completion(execution.in_current_span()).await;
+    reply.map_err(|_| tonic::Status::internal("the request failed").into())
 }
 
 async fn execute_route(
@@ -123,11 +118,8 @@ async fn execute_route(
 ) -> Result<Response, ProblemDetails> {
     let (head, body) = request.into_parts();
     let query = head.uri.query().unwrap_or_default();
-    let QueryParams {
-        mut fields,
-        mut node,
-        offset,
-    } = QueryParams::parse(route, query).map_err(|why| ProblemDetails::invalid(&why))?;
+    let params = QueryParams::parse(route, query).map_err(|why| ProblemDetails::invalid(&why))?;
+    let (mut fields, mut node, offset) = (params.fields, params.node, params.offset);
     if route.method != Method::GET {
         fields = read_json_object(body, MAX_REQUEST_BYTES).await?;
     }
@@ -143,10 +135,8 @@ async fn execute_route(
         RouteKind::Plain | RouteKind::Tagged | RouteKind::ToActive => {}
     }
     let mut reply = call_route_rpc(state, route, (caller, node), &fields).await?;
-    let tag = reply
-        .get("revision")
-        .map(|revision| format!("\"{revision}\""))
-        .unwrap_or_default();
+    let tag = reply.get("revision").map(|it| format!("\"{it}\""));
+    let tag = tag.unwrap_or_default();
     let more: Option<(HeaderName, String)> = match route.call.kind {
         RouteKind::Plain | RouteKind::ToActive => None,
         RouteKind::Pages | RouteKind::PagesBack => {
@@ -215,23 +205,18 @@ async fn call_route_rpc(
     fields: &Map<String, Value>,
 ) -> Result<Value, ProblemDetails> {
     let slot = &state.context.slot;
-    let refusal =
-        match routes::call_by_name(slot, caller_and_node.clone(), route.call.name, fields).await {
-            Err(it)
-                if (route.call.kind, it.code())
-                    == (RouteKind::Conditional, Code::FailedPrecondition) =>
-            {
-                it
-            }
-            reply => return Ok(reply?),
-        };
+    let is_commit = route.call.kind == RouteKind::Conditional;
+    let reply = routes::call_by_name(slot, caller_and_node.clone(), route.call.name, fields).await;
+    let refusal = match reply {
+        Err(it) if is_commit && it.code() == Code::FailedPrecondition => it,
+        reply => return Ok(reply?),
+    };
     // Checked after the call, so that an authorization error takes precedence.
     require_config_change(fields)?;
     if let Ok(now) =
         routes::call_by_name(slot, caller_and_node, "ShowConfigCommitted", &Map::new()).await
-        && let Some(revision) = now
-            .get("revision")
-            .filter(|it| Some(*it) != fields.get("base"))
+        && let Some(revision) = now.get("revision")
+        && Some(revision) != fields.get("base")
     {
         let detail = format!("the configuration is \"{revision}\"; {}", refusal.message());
         let problem = ProblemDetails::new(StatusCode::PRECONDITION_FAILED, "stale", detail);
@@ -249,7 +234,7 @@ fn stale_commit_problem(tag: &str, reply: Value) -> ProblemDetails {
     problem
 }
 
-/// The parsed query string of a URL.
+#[derive(Default)]
 struct QueryParams {
     fields: Map<String, Value>,
     node: Option<String>,
@@ -261,11 +246,7 @@ impl QueryParams {
         let shape = routes::method_descriptor(route.call.name)
             .map_err(|error| error.message().to_owned())?
             .input();
-        let mut requested = Self {
-            fields: Map::new(),
-            node: None,
-            offset: 0,
-        };
+        let mut requested = Self::default();
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
             match &*name {
                 "node" => requested.node = Some(value.into_owned()),
@@ -319,16 +300,10 @@ fn require_base_revision(
             ProblemDetails::new(StatusCode::PRECONDITION_REQUIRED, "no-base", detail)
         });
     };
-    let base = tag
-        .trim_matches('"')
-        .parse::<u64>()
-        .ok()
-        .filter(|base| in_body.is_none_or(|given| given == base));
-    let base = base.ok_or_else(|| {
-        ProblemDetails::invalid(
-            "If-Match must be the ETag of GET /api/v1/config, and agree with 'base'",
-        )
-    })?;
+    let base = tag.trim_matches('"').parse::<u64>().ok();
+    let base = base.filter(|base| in_body.is_none_or(|given| given == base));
+    let detail = "If-Match must be the ETag of GET /api/v1/config, and agree with 'base'";
+    let base = base.ok_or_else(|| ProblemDetails::invalid(detail))?;
     fields.insert("base".to_owned(), base.into());
     Ok(())
 }
@@ -346,13 +321,12 @@ fn cut_to_page(
     let [offset, end] = [offset, offset + limit]
         .map(|it| usize::try_from(it).unwrap_or(usize::MAX).min(rows.len()));
     let all = rows.len();
-    *rows = rows
-        .drain(if is_from_end {
-            all - end..all - offset
-        } else {
-            offset..end
-        })
-        .collect();
+    let page = if is_from_end {
+        all - end..all - offset
+    } else {
+        offset..end
+    };
+    *rows = rows.drain(page).collect();
     end < all
 }
 
@@ -368,7 +342,7 @@ fn next_page_link(route: &Route, query: &str, offset: u64) -> String {
 
 /// Reads a body of at most `max_bytes` as a JSON object. An empty body gives an empty object.
 pub(in crate::web) async fn read_json_object(
-    body: axum::body::Body,
+    body: Body,
     max_bytes: usize,
 ) -> Result<Map<String, Value>, ProblemDetails> {
     let bytes = read_body(body, max_bytes).await?;
@@ -377,18 +351,13 @@ pub(in crate::web) async fn read_json_object(
     }
     // Omit the parser's message, which may quote a secret.
     serde_json::from_slice(&bytes).map_err(|error| {
-        ProblemDetails::invalid(&format!(
-            "the body is not a JSON object: see line {}, column {}",
-            error.line(),
-            error.column()
-        ))
+        let (line, column) = (error.line(), error.column());
+        let detail = format!("the body is not a JSON object: see line {line}, column {column}");
+        ProblemDetails::invalid(&detail)
     })
 }
 
-async fn read_body(
-    body: axum::body::Body,
-    max_bytes: usize,
-) -> Result<axum::body::Bytes, ProblemDetails> {
+async fn read_body(body: Body, max_bytes: usize) -> Result<Bytes, ProblemDetails> {
     let too_large = || {
         let detail = format!("the request body is limited to {max_bytes} bytes");
         ProblemDetails::new(StatusCode::PAYLOAD_TOO_LARGE, "too-large", detail)

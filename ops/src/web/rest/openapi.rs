@@ -23,9 +23,8 @@ fn build_document() -> Value {
     schemas.insert("Problem".to_owned(), problem_schema());
     let mut paths = auth_paths();
     for route in &*ROUTES {
-        let path = paths
-            .entry([API_BASE_PATH, route.path].concat())
-            .or_insert_with(|| json!({}));
+        let path = paths.entry([API_BASE_PATH, route.path].concat());
+        let path = path.or_insert_with(|| json!({}));
         if let (Some(path), Some(operation)) =
             (path.as_object_mut(), route_operation(route, &mut schemas))
         {
@@ -49,11 +48,8 @@ fn build_document() -> Value {
 
 fn route_operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
     let call = routes::method_descriptor(route.call.name).ok()?;
-    let mut parameters = vec![parameter_object(
-        "node",
-        "query",
-        &json!({ "type": "string", "description": "The node that answers. Defaults to this node, or to the active node for a switchover or drill." }),
-    )];
+    let node = json!({ "type": "string", "description": "The node that answers. Defaults to this node, or to the active node for a switchover or drill." });
+    let mut parameters = vec![parameter_object("node", "query", &node)];
     let mut operation = json!({
         "operationId": format!("{}{}", route.call.name, if route.method == Method::PATCH { "Edits" } else { "" }),
         "tags": [route.path.split('/').nth(1)],
@@ -65,10 +61,8 @@ fn route_operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Va
         RouteKind::Pages | RouteKind::PagesBack => {
             let limit = json!({ "type": "integer", "minimum": 1, "maximum": MAX_PAGE_ROWS, "default": DEFAULT_PAGE_ROWS, "description": "Rows per page. The Link header points to the next page." });
             let offset = json!({ "type": "integer", "minimum": 0, "maximum": MAX_OFFSET, "description": "Rows to skip. Events are counted from the newest." });
-            parameters.extend([
-                parameter_object("limit", "query", &limit),
-                parameter_object("offset", "query", &offset),
-            ]);
+            parameters.push(parameter_object("limit", "query", &limit));
+            parameters.push(parameter_object("offset", "query", &offset));
         }
         RouteKind::Tagged => {
             let tag = json!({ "type": "string", "description": "The ETag of an earlier reply." });
@@ -110,18 +104,12 @@ fn parameter_object(name: &str, location: &str, schema: &Value) -> Value {
 
 fn responses_object(schema: &Value) -> Map<String, Value> {
     let failed = |why| json!({ "description": why, "content": { "application/problem+json": { "schema": { "$ref": "#/components/schemas/Problem" } } } });
+    let success = json!({ "description": "Success.", "content": { "application/json": { "schema": schema } } });
+    let unanswered = "The node could not answer. After outcome-unknown, the request may still have taken effect.";
     Map::from_iter([
-        (
-            "200".to_owned(),
-            json!({ "description": "Success.", "content": { "application/json": { "schema": schema } } }),
-        ),
+        ("200".to_owned(), success),
         ("4XX".to_owned(), failed("The request was not executed.")),
-        (
-            "5XX".to_owned(),
-            failed(
-                "The node could not answer. After outcome-unknown, the request may still have taken effect.",
-            ),
-        ),
+        ("5XX".to_owned(), failed(unanswered)),
     ])
 }
 
@@ -221,11 +209,6 @@ fn auth_paths() -> Map<String, Value> {
         "description": "Issues a single-use ticket that replaces the key on a WebSocket to this node. Requires no capability.",
         "responses": responses_object(&object(json!({ "ticket": text, "ttl_seconds": number }))),
     });
-    Map::from_iter([
-        (format!("{API_BASE_PATH}/login"), json!({ "post": login })),
-        (
-            format!("{API_BASE_PATH}/ws/ticket"),
-            json!({ "post": ticket }),
-        ),
-    ])
+    let post = |path: &str, it: Value| (format!("{API_BASE_PATH}/{path}"), json!({ "post": it }));
+    Map::from_iter([post("login", login), post("ws/ticket", ticket)])
 }

@@ -22,11 +22,9 @@ impl Route {
     /// Whether the route honours `Idempotency-Key`. Unprivileged and read-only calls are safe to repeat, and must not
     /// fill the cache.
     pub(in crate::web) fn takes_idempotency_key(&self) -> bool {
+        let requires = self.call.requires;
         self.method != Method::GET
-            && !matches!(
-                self.call.requires,
-                Requirement::Nothing | Requirement::ConfigRead
-            )
+            && !matches!(requires, Requirement::Nothing | Requirement::ConfigRead)
     }
 }
 

@@ -112,11 +112,8 @@ impl SelfSignedStore {
                 None => {}
             }
         }
-        files::replace(
-            &self.file.with_extension("crt"),
-            &next.certificate.to_pem(),
-            ReadAccess::Everybody,
-        )?;
+        let public = self.file.with_extension("crt");
+        files::replace(&public, &next.certificate.to_pem(), ReadAccess::Everybody)?;
         Ok(files::replace(&self.file, &next.pem, ReadAccess::Owner)?)
     }
 

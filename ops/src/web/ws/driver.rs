@@ -57,9 +57,8 @@ pub(in crate::web) fn driver_mailbox() -> (MailboxSender<DriverMessage>, Mailbox
 }
 
 pub(in crate::web) fn random_secret() -> Option<[u8; 32]> {
-    ring::rand::generate(&ring::rand::SystemRandom::new())
-        .ok()
-        .map(ring::rand::Random::expose)
+    let random = ring::rand::generate(&ring::rand::SystemRandom::new());
+    random.ok().map(ring::rand::Random::expose)
 }
 
 pub(in crate::web) fn to_principal(holder: AuthenticatedClient, clock: Clock) -> Principal {
@@ -99,14 +98,11 @@ impl HubDriver {
     ) -> Result<(Self, watch::Receiver<RequiredChannels>), String> {
         let settings = context.settings();
         let (required_channels, receiver) = watch::channel(RequiredChannels::default());
+        let seed = random_secret().ok_or("the system random number generator failed")?;
         let driver = Self {
             context: Arc::clone(context),
             status,
-            hub: Hub::new(
-                settings.hub.clone(),
-                &random_secret().ok_or("the system random number generator failed")?,
-                read_clock(context.clock),
-            ),
+            hub: Hub::new(settings.hub.clone(), &seed, read_clock(context.clock)),
             settings,
             sockets: BTreeMap::new(),
             last_id: 0,
@@ -143,10 +139,8 @@ impl HubDriver {
         }
         self.handle_event(Event::Shutdown);
         drop(messages);
-        let drained = futures::future::join(
-            self.pending_queries.count(),
-            self.context.open_sockets.closed(),
-        );
+        let closed = self.context.open_sockets.closed();
+        let drained = futures::future::join(self.pending_queries.count(), closed);
         let _timed_out = tokio::time::timeout(SHUTDOWN_GRACE, drained).await;
     }
 

@@ -37,9 +37,8 @@ impl<'a> HubFeeder<'a> {
             top_sessions: watch::Sender::default(),
         };
         let mut log = context.port.event_log();
-        feeder
-            .forward_entries(log.next().await.unwrap_or_default())
-            .await;
+        let existing = log.next().await.unwrap_or_default();
+        feeder.forward_entries(existing).await;
         (feeder, log)
     }
 

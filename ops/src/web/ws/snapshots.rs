@@ -37,6 +37,14 @@ const fn conflated_events(name: &'static str) -> RowEventTypes {
     }
 }
 
+const fn new_row(key: String, event_types: RowEventTypes, data: Value) -> Row {
+    Row {
+        key,
+        event_types,
+        data,
+    }
+}
+
 /// Reads channel state. A node that does not reply contributes no rows; a channel that has only local data then keeps
 /// its previous state.
 pub(super) struct SnapshotSource<'a>(pub(super) &'a ServerContext);
@@ -62,12 +70,8 @@ impl SnapshotSource<'_> {
         let caller = Caller::administrator("the API's channels".to_owned());
         let empty = Map::new();
         let fields = fields.as_object().unwrap_or(&empty);
-        let mut pending = std::pin::pin!(routes::call_by_name(
-            &self.0.slot,
-            (caller, node),
-            call,
-            fields
-        ));
+        let pending = routes::call_by_name(&self.0.slot, (caller, node), call, fields);
+        let mut pending = std::pin::pin!(pending);
         for _ in 0..CALL_TIMEOUT_AND_WAITS.1 {
             if let Ok(answer) = tokio::time::timeout(CALL_TIMEOUT_AND_WAITS.0, &mut pending).await {
                 return answer.ok();
@@ -93,9 +97,8 @@ impl SnapshotSource<'_> {
     async fn alarm_rows(&self) -> Option<Vec<Row>> {
         let mut rows = Vec::new();
         for shelved in [false, true] {
-            let reply = self
-                .call_node(None, "ShowAlarms", &json!({ "shelved": shelved }))
-                .await?;
+            let request = json!({ "shelved": shelved });
+            let reply = self.call_node(None, "ShowAlarms", &request).await?;
             let event_types = unconflated_events("alarm.updated");
             let row = |it: &Value| Row {
                 key: string_field(it, "id"),
@@ -108,45 +111,23 @@ impl SnapshotSource<'_> {
     }
 
     async fn cluster_rows(&self) -> Option<Vec<Row>> {
-        const CLUSTER_UPDATED: RowEventTypes = unconflated_events("cluster.updated");
+        const UPDATED: RowEventTypes = unconflated_events("cluster.updated");
         let mut rows = Vec::new();
         for (node, reply) in self.call_both_nodes("ShowHa", &Value::Null).await {
             let mut add = |kind: &str, event_types, data| {
                 let (key, data) = (format!("{kind}/{node}"), with_field(data, "node", &*node));
-                rows.push(Row {
-                    key,
-                    event_types,
-                    data,
-                });
+                rows.push(new_row(key, event_types, data));
             };
             let Some(ha) = reply else {
-                add("node", CLUSTER_UPDATED, json!({ "answers": false }));
+                add("node", UPDATED, json!({ "answers": false }));
                 continue;
             };
-            let state = select_fields(
-                &ha,
-                &[
-                    "role",
-                    "epoch",
-                    "ready",
-                    "reasons",
-                    "config_revision",
-                    "groups",
-                ],
-            );
-            add("node", CLUSTER_UPDATED, with_field(state, "answers", true));
-            add(
-                "verdict",
-                CLUSTER_UPDATED,
-                select_fields(&ha, &["verdict", "checks"]),
-            );
-            add("leader", CLUSTER_UPDATED, select_fields(&ha, &["leaders"]));
-            let replication = select_fields(&ha, &["sessions", "session_lag_ms", "links"]);
-            add(
-                "replication",
-                conflated_events("cluster.replication"),
-                replication,
-            );
+            let state = select_fields(&ha, "role epoch ready reasons config_revision groups");
+            add("node", UPDATED, with_field(state, "answers", true));
+            add("verdict", UPDATED, select_fields(&ha, "verdict checks"));
+            add("leader", UPDATED, select_fields(&ha, "leaders"));
+            let data = select_fields(&ha, "sessions session_lag_ms links");
+            add("replication", conflated_events("cluster.replication"), data);
         }
         let history = self.call_node(None, "ShowHaHistory", &Value::Null).await?;
         let event_types = RowEventTypes {
@@ -159,11 +140,7 @@ impl SnapshotSource<'_> {
         for it in takeovers.take(10) {
             let [group, epoch] = ["group", "epoch"].map(|name| string_field(it, name));
             let (key, data) = (format!("failover/{group}/{epoch}"), it.clone());
-            rows.push(Row {
-                key,
-                event_types,
-                data,
-            });
+            rows.push(new_row(key, event_types, data));
         }
         Some(rows)
     }
@@ -171,12 +148,8 @@ impl SnapshotSource<'_> {
     async fn config_rows(&self) -> Option<Vec<Row>> {
         let event_types = unconflated_events("config.running");
         let row = |(key, reply): (String, Option<Value>)| {
-            let data = select_fields(&reply?, &["node", "config_revision"]);
-            Some(Row {
-                key,
-                event_types,
-                data,
-            })
+            let data = select_fields(&reply?, "node config_revision");
+            Some(new_row(key, event_types, data))
         };
         let replies = self.call_both_nodes("ShowHa", &Value::Null).await;
         let rows: Vec<_> = replies.into_iter().filter_map(row).collect();
@@ -188,7 +161,7 @@ impl SnapshotSource<'_> {
         Some(vec![Row {
             key: "node".to_owned(),
             event_types: unconflated_events("system.notice"),
-            data: select_fields(&version, &["node", "router", "version"]),
+            data: select_fields(&version, "node router version"),
         }])
     }
 }
@@ -203,11 +176,10 @@ fn string_field(object: &Value, name: &str) -> String {
     text.unwrap_or_default().to_owned()
 }
 
-fn select_fields(object: &Value, names: &[&str]) -> Value {
-    names
-        .iter()
-        .map(|name| (*name, object.get(name).cloned().unwrap_or_default()))
-        .collect()
+/// Copies the fields of `object` whose `names` are given, separated by spaces. A missing field becomes `null`.
+fn select_fields(object: &Value, names: &str) -> Value {
+    let value = |name: &str| object.get(name).cloned().unwrap_or_default();
+    names.split(' ').map(|name| (name, value(name))).collect()
 }
 
 fn with_field(mut object: Value, name: &str, value: impl Into<Value>) -> Value {

@@ -44,21 +44,17 @@ pub(in crate::web) async fn upgrade_to_websocket(
         .protocols([PROTOCOL]);
     if head.headers.contains_key("sec-websocket-protocol") && upgrade.selected_protocol().is_none()
     {
-        return Err(ProblemDetails::invalid(&format!(
-            "the only subprotocol is {PROTOCOL}"
-        )));
+        let detail = format!("the only subprotocol is {PROTOCOL}");
+        return Err(ProblemDetails::invalid(&detail));
     }
     let upgrade = upgrade
         .max_message_size(MAX_REQUEST_BYTES)
-        .max_frame_size(MAX_REQUEST_BYTES);
-    let upgrade = upgrade
+        .max_frame_size(MAX_REQUEST_BYTES)
         .read_buffer_size(4 << 10)
         .write_buffer_size(16 << 10)
         .max_write_buffer_size(1 << 20);
     Ok(upgrade.on_upgrade(async move |socket| {
-        serve_websocket(&state, socket, address)
-            .await
-            .unwrap_or_default();
+        let _ended = serve_websocket(&state, socket, address).await;
     }))
 }
 
@@ -87,10 +83,8 @@ async fn serve_websocket(state: &HttpState, socket: WebSocket, address: IpAddr) 
     };
     context.send_event(Event::Closed(id, code)).await;
     if let Some(CloseReason { code, reason }) = close {
-        let frame = Message::Close(Some(CloseFrame {
-            code,
-            reason: reason.into(),
-        }));
+        let reason = reason.into();
+        let frame = Message::Close(Some(CloseFrame { code, reason }));
         let sent = tokio::time::timeout(CLOSE_SEND_TIMEOUT, sink.send(frame)).await;
         sent.ok()?.ok()?;
     }
@@ -116,9 +110,8 @@ async fn read_frames(
         let event = match stream.next().await {
             Some(Ok(Message::Text(text))) => {
                 let request = recovery::Request::parse(&text);
-                let holder = request
-                    .credential()
-                    .and_then(|shown| state.redeem_credential(shown));
+                let credential = request.credential();
+                let holder = credential.and_then(|it| state.redeem_credential(it));
                 let principal = holder.map(|holder| to_principal(holder, state.context.clock));
                 Event::ClientRequest(id, request, principal)
             }

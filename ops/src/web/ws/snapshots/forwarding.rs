@@ -4,8 +4,8 @@ use recovery::{MAX_TOP_SESSIONS, Row, RowEventTypes};
 use serde_json::{Value, json};
 
 use super::{
-    SnapshotSource, array_field, conflated_events, select_fields, string_field, unconflated_events,
-    with_field,
+    SnapshotSource, array_field, conflated_events, new_row, select_fields, string_field,
+    unconflated_events, with_field,
 };
 
 /// Maximum number of routes listed on the `routes` channel. With more, only the count is sent.
@@ -14,63 +14,27 @@ const MAX_LISTED_SESSIONS: u64 = 500;
 
 impl SnapshotSource<'_> {
     pub(super) async fn interface_rows(&self) -> Vec<Row> {
-        let state = (
-            unconflated_events("interface.updated"),
-            &[
-                "name",
-                "device",
-                "admin",
-                "oper",
-                "redundancy",
-                "mac",
-                "addresses",
-            ][..],
-        );
-        let rates = (
-            conflated_events("interface.rates"),
-            &[
-                "name",
-                "rx_packets",
-                "rx_bytes",
-                "tx_packets",
-                "tx_bytes",
-                "drops",
-            ][..],
-        );
-        self.rows_per_view(("ShowInterfaces", "interfaces"), &["name"], [state, rates])
-            .await
+        let state = "name device admin oper redundancy mac addresses";
+        let rates = "name rx_packets rx_bytes tx_packets tx_bytes drops";
+        let views = [
+            (unconflated_events("interface.updated"), state),
+            (conflated_events("interface.rates"), rates),
+        ];
+        let list = ("ShowInterfaces", "interfaces");
+        self.rows_per_view(list, &["name"], views).await
     }
 
     pub(super) async fn vrrp_rows(&self) -> Vec<Row> {
-        let state = &[
-            "interface",
-            "vrid",
-            "family",
-            "state",
-            "priority_effective",
-            "active_router",
-            "transitions",
-            "addresses",
-        ][..];
-        let timers = &[
-            "interface",
-            "vrid",
-            "family",
-            "interval_ms",
-            "down_interval_us",
-            "adverts_sent",
-            "adverts_received",
-        ][..];
+        let state =
+            "interface vrid family state priority_effective active_router transitions addresses";
+        let timers =
+            "interface vrid family interval_ms down_interval_us adverts_sent adverts_received";
         let views = [
             (unconflated_events("vrrp.updated"), state),
             (conflated_events("vrrp.timers"), timers),
         ];
-        self.rows_per_view(
-            ("ShowVrrp", "virtual_routers"),
-            &["interface", "family"],
-            views,
-        )
-        .await
+        let (list, keys) = (("ShowVrrp", "virtual_routers"), ["interface", "family"]);
+        self.rows_per_view(list, &keys, views).await
     }
 
     pub(super) async fn route_rows(&self) -> Option<Vec<Row>> {
@@ -82,16 +46,11 @@ impl SnapshotSource<'_> {
         };
         let mut rows = Vec::new();
         for (table, call) in [("fib", "ShowFib"), ("rib", "ShowRib")] {
-            let (total, routes) = self
-                .list_if_small(call, "routes", MAX_LISTED_ROUTES)
-                .await?;
+            let (total, routes) = self.list_routes(call).await?;
             let data =
                 json!({ "table": table, "total": total, "is_listed": total <= MAX_LISTED_ROUTES });
-            rows.push(Row {
-                key: table.to_owned(),
-                event_types: conflated_events("routes.summary"),
-                data,
-            });
+            let summary = conflated_events("routes.summary");
+            rows.push(new_row(table.to_owned(), summary, data));
             for route in routes {
                 let [prefix, origin, via] =
                     ["prefix", "origin", "via"].map(|name| string_field(&route, name));
@@ -100,11 +59,7 @@ impl SnapshotSource<'_> {
                 let key = format!("{table} {prefix} {origin} {via} {interface}");
                 let data = with_field(with_field(route, "table", table), "family", family);
                 let data = with_field(data, "protocol", origin);
-                rows.push(Row {
-                    key,
-                    event_types,
-                    data,
-                });
+                rows.push(new_row(key, event_types, data));
             }
         }
         Some(rows)
@@ -134,9 +89,7 @@ impl SnapshotSource<'_> {
         let replies = self.call_both_nodes("ShowSessions", &request).await;
         let mut all = Vec::new();
         for (node, reply) in &replies {
-            let sessions = reply
-                .iter()
-                .flat_map(|reply| array_field(reply, "sessions"));
+            let sessions = reply.iter().flat_map(|it| array_field(it, "sessions"));
             all.extend(sessions.map(|it| (node, it)));
         }
         let rate = |it: &Value| it.get("bits_per_second").and_then(Value::as_u64);
@@ -159,7 +112,7 @@ impl SnapshotSource<'_> {
         &self,
         (call, name): (&str, &str),
         keys: &[&str],
-        views: [(RowEventTypes, &[&str]); 2],
+        views: [(RowEventTypes, &str); 2],
     ) -> Vec<Row> {
         let mut rows = Vec::new();
         for (node, reply) in self.call_both_nodes(call, &Value::Null).await {
@@ -176,17 +129,16 @@ impl SnapshotSource<'_> {
         rows
     }
 
-    /// Calls the gRPC method `call` and returns the total number of items in its list `name`, with the items if there
-    /// are at most `limit`.
-    async fn list_if_small(&self, call: &str, name: &str, limit: u64) -> Option<(u64, Vec<Value>)> {
+    /// Calls the gRPC method `call` and returns the number of routes, with the routes unless there are too many.
+    async fn list_routes(&self, call: &str) -> Option<(u64, Vec<Value>)> {
         let first = self.call_node(None, call, &json!({ "limit": 1 })).await?;
         let total = first.get("total")?.as_u64()?;
-        if total > limit {
+        if total > MAX_LISTED_ROUTES {
             return Some((total, Vec::new()));
         }
-        let request = json!({ "limit": limit });
+        let request = json!({ "limit": MAX_LISTED_ROUTES });
         let reply = self.call_node(None, call, &request).await?;
-        Some((total, array_field(&reply, name).cloned().collect()))
+        Some((total, array_field(&reply, "routes").cloned().collect()))
     }
 }
 
@@ -197,28 +149,18 @@ fn session_row(it: &Value) -> Row {
         removed: "session.closed",
         is_conflated: true,
     };
-    Row {
-        key: string_field(it, "id"),
-        event_types,
-        data: with_field(session_summary(it), "stream", true),
-    }
+    let data = with_field(session_summary(it), "stream", true);
+    new_row(string_field(it, "id"), event_types, data)
 }
 
 /// The identifying fields of a session.
 fn session_summary(it: &Value) -> Value {
+    let flow = it.get("forward").unwrap_or(&Value::Null);
     let flow = select_fields(
-        it.get("forward").unwrap_or(&Value::Null),
-        &[
-            "interface",
-            "src_ip",
-            "src_port",
-            "dst_ip",
-            "dst_port",
-            "nat_ip",
-            "nat_port",
-        ],
+        flow,
+        "interface src_ip src_port dst_ip dst_port nat_ip nat_port",
     );
-    let named = select_fields(it, &["id", "service", "tenant", "owner"]);
+    let named = select_fields(it, "id service tenant owner");
     let named = with_field(named, "proto", string_field(it, "protocol"));
     with_field(named, "forward", flow)
 }

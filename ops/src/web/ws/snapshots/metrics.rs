@@ -40,10 +40,8 @@ impl SnapshotSource<'_> {
                 |it: &Value| Some((it.get("to_unix_ms")?.as_u64()?, it.get("last")?.as_f64()?));
             for history in array_field(&reply, "series") {
                 let key = series_row(family, &string_field(history, "node"), history).key;
-                past.insert(
-                    key,
-                    array_field(history, "points").filter_map(point).collect(),
-                );
+                let points = array_field(history, "points").filter_map(point);
+                past.insert(key, points.collect());
             }
         }
         Some(past)
