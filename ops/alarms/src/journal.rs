@@ -12,13 +12,13 @@ use types::alarm::Severity;
 
 use crate::StateChange;
 
-/// The writer of journal entries: a node and its copy of the journal. A node that lost its disk restarts its sequence
+/// The writer of journal entries: one run of a node's process. A node that lost its disk restarts its sequence
 /// numbers at 1, so it needs a new identity.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct Author {
     /// The node's name.
     pub node: String,
-    /// A number that distinguishes this author from earlier ones with the same node name, which lost their journal.
+    /// Identifies this run of the node's process: its start time, in Unix nanoseconds.
     pub life: u64,
 }
 

@@ -32,7 +32,7 @@ pub struct Event {
     pub sequence: u64,
     /// The node that recorded the event.
     pub node: String,
-    /// Distinguishes the recording node from earlier ones of the same name that lost their journal.
+    /// Identifies the run of the node's process that recorded the event: its start time, in Unix nanoseconds.
     pub incarnation: u64,
     /// When the event was recorded, in milliseconds of Unix time.
     pub unix_ms: u64,

@@ -20,7 +20,7 @@ const OFFSET_JSON_BYTES: usize = 12;
 /// A position in the event log. Each node appends to its own log stream, so no write needs a quorum.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Position {
-    /// The name of the log stream, which identifies the node that writes it. It changes if the node loses its journal.
+    /// The name of the log stream, which identifies the node that writes it. It changes at each start of the node.
     pub epoch: String,
     /// The entry's offset in its log stream. It exceeds every offset, of any stream, that the writer had seen.
     pub offset: u64,
