@@ -138,8 +138,8 @@ fn remote_waypoints<'a>(interface: &Interface<'a>, ours: &Block) -> Vec<(IpAddr,
 pub(super) fn check_security_policies(authority: &Block, findings: &mut Findings) {
     let names = || authority.blocks(&SECURITY).map(Block::key);
     for service in authority.blocks(&crate::schema::authority::SERVICE) {
-        let mut named = service.texts(&SERVICE_SECURITY);
-        if named.any(|word| !names().any(|name| name == word)) {
+        let mut wanted = service.texts(&SERVICE_SECURITY);
+        if wanted.any(|word| !names().any(|name| name == word)) {
             findings.error(service.unknown_reference(&SERVICE_SECURITY, "security", names()));
         }
     }

@@ -136,12 +136,12 @@ fn check_not_in_mapping(
 fn public_addresses<'a>(
     router: &Router<'a>,
     service: &Block,
-    routes: &[&Block],
+    service_routes: &[&Block],
     findings: &mut Findings,
 ) -> BTreeSet<PublicAddress<'a>> {
     let target = |route: &Block| route.peek::<IpAddr>(&NAT_TARGET);
     let is_served = |v4| {
-        routes
+        service_routes
             .iter()
             .any(|it| target(it).is_none_or(|ip| ip.is_ipv4() == v4))
     };
@@ -178,7 +178,7 @@ fn public_addresses<'a>(
         }
     }
     all.retain(|it| is_served(is_ipv4(it)));
-    for route in routes {
+    for route in service_routes {
         if target(route).is_some_and(|ip| all.iter().all(|it| is_ipv4(it) != ip.is_ipv4())) {
             let reason = format!("{} has no address of this family", describe_entry(service));
             let next_step = "NAT does not translate between IPv4 and IPv6";

@@ -199,7 +199,7 @@ fn warn_of_missing_gateway(
 /// Checks that each route of `service` can carry one of its address families, and that each family has a route.
 fn check_families(
     router: &Router<'_>,
-    routes: &[&Block],
+    service_routes: &[&Block],
     service: &Block,
     findings: &mut Findings,
 ) {
@@ -208,7 +208,7 @@ fn check_families(
         Some(target) => target.is_ipv4() == v4,
         None => prefixes.iter().any(|prefix| prefix.addr().is_ipv4() == v4),
     };
-    let hops: Vec<_> = routes
+    let hops: Vec<_> = service_routes
         .iter()
         .flat_map(|route| route.blocks(&NEXT_HOP).map(move |hop| (*route, hop)))
         .filter_map(|(route, hop)| {
@@ -217,7 +217,8 @@ fn check_families(
         })
         .collect();
     for (v4, family) in [(true, "IPv4"), (false, "IPv6")] {
-        let has_route = routes.len() > 1 && hops.iter().any(|(_, _, it)| has_family(it, v4));
+        let has_route =
+            service_routes.len() > 1 && hops.iter().any(|(_, _, it)| has_family(it, v4));
         for (route, hop, interface) in &hops {
             let is_single_stack = has_route && offers(route, !v4) && has_family(interface, !v4);
             if offers(route, v4) && !has_family(interface, v4) && !is_single_stack {
