@@ -42,9 +42,7 @@ impl Cluster {
         let mut reported = None;
         loop {
             let groups = [self.control.status(), self.state.status()].map(without_volatile_fields);
-            let others = local
-                .other_members()
-                .filter(|other| local.is_reachable(*other));
+            let others = local.other_members().filter(|id| local.is_reachable(*id));
             let current = Some((groups, others.collect::<Vec<_>>()));
             if current != reported {
                 reported = current;

@@ -126,8 +126,8 @@ pub enum ProposeError {
         /// The time spent waiting for a reply.
         waited: Duration,
     },
-    /// The group accepts no proposals, because both nodes forced quorum and this one may have to step down. The command
-    /// was not appended.
+    /// The group accepts no proposals, because both nodes forced quorum during a partition and this one may have to
+    /// give up its log for the other's. The command was not appended.
     #[error(
         "the {group} group is frozen: both nodes forced quorum, and neither has stepped down yet"
     )]

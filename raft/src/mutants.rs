@@ -13,7 +13,7 @@ pub enum Mutant {
     VoteBeforeSync,
     /// Injected bug: a node that restarts with an empty log reuses its previous Raft node ID.
     OldMemberId,
-    /// Injected bug: every node bootstraps a new state generation, not only the designated one.
+    /// Injected bug: every node initializes the state group's new log, not only the designated one.
     EveryNodeBootstraps,
     /// Injected bug: a NAT port block claim is granted again although an earlier attempt succeeded.
     PortBlockGrantedTwice,
@@ -31,13 +31,13 @@ pub enum Mutant {
     UnappliedBatchDropped,
     /// Injected bug: a store that was restored from a backup is treated as current.
     RestoredStoreTrusted,
-    /// Injected bug: a node that steps down discards its retained commits instead of sending them to the other node.
+    /// Injected bug: a node that gives up its log discards its own commits instead of sending them to the other node.
     QuarantineDropped,
     /// Injected bug: configuration entries that no other node has are deleted when the log is purged.
     UnreplicatedCommitsPurged,
-    /// Injected bug: a node republishes only its own sessions to a new state generation, not a failed node's.
+    /// Injected bug: after a state group restart, a node replicates only its own sessions again, not a failed node's.
     PeerSessionsNotRepublished,
-    /// Injected bug: session removals are not republished to a new state generation.
+    /// Injected bug: session removals are not replicated again after the state group restarts with an empty log.
     RemovalsNotRepublished,
     /// Injected bug: a commit is reported as stale although another node, which could force quorum, still holds its
     /// first attempt.

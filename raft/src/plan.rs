@@ -23,7 +23,7 @@ pub struct ClusterPlan {
     pub membership_version: MembershipVersion,
     /// The sockets on which this member accepts connections from other members.
     pub listen: ListenSockets,
-    /// The directory of the control group's store and the incarnation file. It is created if missing.
+    /// The directory of the control group's store and of the file that numbers the process runs. Created if missing.
     pub data_dir: PathBuf,
     /// The storage engine of the control group. A store written by the other engine is rejected.
     pub store: StoreKind,
@@ -96,8 +96,7 @@ pub struct TimerSettings {
     pub election_timeout_ms: u32,
 }
 
-/// Checks that the running configuration allows a joining member. The error gives the reason and
-/// remedy.
+/// Checks that the running configuration allows a joining member. The error gives the reason and remedy.
 pub type ApplicantCheck = fn(&JoinApplicant<'_>) -> Result<(), String>;
 
 /// A joining machine with a valid token.
@@ -138,7 +137,7 @@ pub struct Timing {
     pub batch_delay: Duration,
     /// How long a proposal is retried before it fails or its outcome is reported as unknown.
     pub propose_timeout: Duration,
-    /// How long the state group may lack a quorum before a new generation is started.
+    /// How long the in-memory state group may lack a quorum before it is restarted with a new log.
     pub new_generation_delay: Duration,
     /// The round-trip time to the most distant member; [`Timing::with_rtt`] sets it.
     pub rtt: Duration,

@@ -2,7 +2,7 @@
 //!
 //! [`start_simulated`] starts a member on the current tokio runtime and uses its clock. The member sends
 //! through a [`Transport`], receives through its [`Server`] and writes to a [`KvStore`]. [`set_thread_seed`]
-//! fixes its random numbers, a [`ApplyObserver`] observes what it applies, and an [`Issuer`] handles joins.
+//! fixes its random numbers, an [`ApplyObserver`] observes what it applies, and an [`Issuer`] handles joins.
 //! All code in between is production code.
 
 pub use crate::group::async_runtime::set_thread_seed;

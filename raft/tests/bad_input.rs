@@ -1,8 +1,7 @@
 //! Invalid input is answered or rejected, and never changes committed state.
 //!
-//! A corrupted message is rejected from any sender. An intact but invalid one is rejected by the
-//! rule that it breaks. `protocol::validate_request` describes what an authenticated member can
-//! still do.
+//! A corrupted message is rejected from any sender. An intact but invalid one is rejected by the rule that it breaks.
+//! `protocol::validate_request` describes what an authenticated member can still do.
 
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -6,8 +6,8 @@ use raft_state::ClusterGeneration;
 use crate::support::backup::Backup;
 use crate::support::{A, B, LoopbackCluster, eventually};
 
-/// Makes A force quorum twice from the same backup. All members join the first generation; only A runs in the second.
-/// Returns both generations.
+/// Makes node A force quorum twice from the same backup. All members join the first resulting cluster generation; only
+/// A runs in the second. Returns both.
 async fn force_quorum_twice_from_one_backup(
     mut lab: LoopbackCluster,
 ) -> (LoopbackCluster, [ClusterGeneration; 2]) {

@@ -1,5 +1,4 @@
-//! Runs each fuzz target with the stable compiler, on its seeds and some thousand mutations of
-//! them.
+//! Runs each fuzz target with the stable compiler, on its seeds and some thousand mutations of them.
 
 #![expect(clippy::expect_used, reason = "a test may fail where it stands")]
 #![expect(unreachable_pub, reason = "the bodies are public for the targets")]

@@ -1,5 +1,4 @@
-//! A member's memory stays bounded under 10,000 hostile messages: its baseline plus a few messages
-//! in progress.
+//! A member's memory stays bounded under 10,000 hostile messages: its baseline plus a few messages in progress.
 //!
 //! Most messages announce the maximum length and send nothing more; some have that length. A node
 //! and a witness are each tested in a separate process.

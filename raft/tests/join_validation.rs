@@ -1,5 +1,4 @@
-//! Invalid join and certificate requests are rejected with a reason, change nothing and leave the
-//! token valid.
+//! Invalid join and certificate requests are rejected with a reason, change nothing and leave the token valid.
 
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -1,5 +1,4 @@
-//! The bodies of the fuzz targets. `raft/tests/fuzz_bodies.rs` also runs them in CI with the stable
-//! compiler.
+//! The bodies of the fuzz targets. `raft/tests/fuzz_bodies.rs` also runs them in CI with the stable compiler.
 
 #[path = "../../tests/bad/mod.rs"]
 mod bad;

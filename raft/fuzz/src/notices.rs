@@ -1,5 +1,4 @@
-//! Fuzzes peer status messages. One that decodes must re-encode to the same bytes and be safe to
-//! evaluate.
+//! Fuzzes peer status messages. One that decodes must re-encode to the same bytes and be safe to evaluate.
 
 use std::time::Duration;
 

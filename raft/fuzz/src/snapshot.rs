@@ -1,5 +1,4 @@
-//! Fuzzes snapshot transfers, with and without valid checksums. Rejected and obsolete snapshots
-//! change nothing.
+//! Fuzzes snapshot transfers, with and without valid checksums. Rejected and obsolete snapshots change nothing.
 
 use std::cell::RefCell;
 

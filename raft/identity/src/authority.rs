@@ -1,5 +1,4 @@
-//! The cluster's certificate authority (CA). `init` creates it; nodes hold its key, witnesses do
-//! not.
+//! The cluster's certificate authority (CA). `init` creates it; nodes hold its key, witnesses do not.
 
 use core::fmt;
 use core::time::Duration;
@@ -94,7 +93,6 @@ impl Authority {
         })
     }
 
-    /// The ID of the cluster that this CA belongs to.
     #[cfg(test)]
     pub(crate) const fn cluster(&self) -> &DnsLabel {
         &self.cluster

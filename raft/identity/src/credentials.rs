@@ -74,10 +74,8 @@ impl Credentials {
         let ders = chain.iter().map(|it| it.der().clone()).collect();
         let certified = CertifiedKey::from_der(ders, key, &default_provider())
             .map_err(CredentialsError::UnusableKeyPair)?;
-        let certificate = chain
-            .into_iter()
-            .next()
-            .ok_or(CredentialsError::NoCertificate("this member"))?;
+        let leaf = chain.into_iter().next();
+        let certificate = leaf.ok_or(CredentialsError::NoCertificate("this member"))?;
         Self::new(certificate, Arc::new(certified), authorities, None)
     }
 
@@ -170,7 +168,8 @@ pub(crate) fn client_builder(
     ClientConfig::builder_with_provider(Arc::clone(provider)).with_protocol_versions(&[&TLS13])
 }
 
-pub(crate) fn root_store(authorities: &[Certificate]) -> Result<RootCertStore, rustls::Error> {
+/// Builds a rustls trust store from the CA certificates `authorities`.
+pub fn root_store(authorities: &[Certificate]) -> Result<RootCertStore, rustls::Error> {
     let mut roots = RootCertStore::empty();
     for authority in authorities {
         roots.add(authority.der().clone())?;

@@ -79,13 +79,11 @@ impl ServerCertVerifier for PinnedAuthority {
                 let reason = OtherError(Arc::new(AuthorityMismatch));
                 Error::InvalidCertificate(CertificateError::Other(reason))
             })?;
-        WebPkiServerVerifier::builder_with_provider(
-            Arc::new(root_store(&[authority])?),
-            Arc::clone(&self.provider),
-        )
-        .build()
-        .map_err(|error| Error::General(error.to_string()))?
-        .verify_server_cert(end_entity, &[], server_name, ocsp_response, now)
+        let roots = Arc::new(root_store(&[authority])?);
+        WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&self.provider))
+            .build()
+            .map_err(|error| Error::General(error.to_string()))?
+            .verify_server_cert(end_entity, &[], server_name, ocsp_response, now)
     }
 
     fn verify_tls12_signature(
@@ -109,9 +107,8 @@ impl ServerCertVerifier for PinnedAuthority {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider
-            .signature_verification_algorithms
-            .supported_schemes()
+        let algorithms = &self.provider.signature_verification_algorithms;
+        algorithms.supported_schemes()
     }
 }
 

@@ -1,8 +1,7 @@
 //! A member's private key and its certificate request.
 //!
-//! Clients without a certificate can send a request, so the format is smaller than PKCS #10 to
-//! minimize parsing. It holds a public key and a proof of possession, bound to one name in one
-//! cluster.
+//! Clients without a certificate can send a request, so the format is smaller than PKCS #10 to minimize parsing. It
+//! holds a public key and a proof of possession, bound to one name in one cluster.
 
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData, SignatureAlgorithm, SigningKey};
 use ring::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};

@@ -1,8 +1,8 @@
 //! Member identity: the cluster CA, member certificates and join tokens.
 //!
 //! ```text
-//!   Authority ──sign(Request, Subject)──► Certificate ─┐
-//!   MemberKey ──request(Subject)──► Request            ├─► Credentials ──► rustls configurations
+//!   Authority ──sign(request, subject)──► Certificate ─┐
+//!   MemberKey ──certificate_request──► request         ├─► Credentials ──► rustls configurations
 //!   MemberKey ─────────────────────────────────────────┘
 //!   Token: authenticates the cluster to a joining member, and that member to the cluster once
 //! ```
@@ -24,7 +24,7 @@ mod validity;
 
 pub use authority::{Authority, AuthorityError};
 pub use certificate::{Certificate, NotACertificate};
-pub use credentials::{Credentials, CredentialsError};
+pub use credentials::{Credentials, CredentialsError, root_store};
 pub use digest::{fingerprint, generate_heartbeat_key, random_bytes};
 pub use handshake::{explain_tls_error, join_client_config};
 pub use key::{CertificateRequest, KeyError, MemberKey, RequestError};

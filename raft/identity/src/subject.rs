@@ -50,22 +50,15 @@ impl DnsLabel {
     /// Validates `name` as a lower-case DNS label.
     pub fn new(name: &str) -> Result<Self, LabelError> {
         let good = |c: &char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_".contains(*c);
-        if name.is_empty() || name.len() > 63 {
-            return Err(LabelError::InvalidLength {
-                name: name.to_owned(),
-                length: name.len(),
-            });
+        let (name, length) = (name.to_owned(), name.len());
+        if !(1..=63).contains(&length) {
+            return Err(LabelError::InvalidLength { name, length });
         }
         if let Some(character) = name.chars().find(|c| !good(c)) {
-            return Err(LabelError::InvalidCharacter {
-                name: name.to_owned(),
-                character,
-            });
+            return Err(LabelError::InvalidCharacter { name, character });
         }
         if name.starts_with('-') || name.ends_with('-') {
-            return Err(LabelError::HyphenAtEdge {
-                name: name.to_owned(),
-            });
+            return Err(LabelError::HyphenAtEdge { name });
         }
         Ok(Self(Name::from(name)))
     }

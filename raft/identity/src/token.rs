@@ -125,18 +125,13 @@ impl Token {
 
     /// Reads a token that was typed or pasted: white space, line breaks and case do not matter.
     pub fn parse(text: &str) -> Result<Self, TokenError> {
-        let text: String = text
-            .chars()
-            .filter(|character| !character.is_whitespace())
-            .map(|character| character.to_ascii_lowercase())
-            .collect();
+        let text = text.replace(char::is_whitespace, "").to_ascii_lowercase();
         let characters = text.chars().count();
         if characters > MAX_TOKEN_CHARS {
             return Err(TokenError::TooLong { characters });
         }
-        let versioned = text
-            .strip_prefix(TOKEN_PREFIX)
-            .ok_or(TokenError::NotAToken)?;
+        let versioned = text.strip_prefix(TOKEN_PREFIX);
+        let versioned = versioned.ok_or(TokenError::NotAToken)?;
         let Some(body) = versioned.strip_prefix(TOKEN_VERSION) else {
             let digits = versioned.chars().take_while(char::is_ascii_digit);
             let found: String = digits.collect();

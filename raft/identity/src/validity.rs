@@ -1,5 +1,4 @@
-//! The validity period of a certificate (RFC 5280 §4.1.2.5). rustls checks it but does not expose
-//! it.
+//! The validity period of a certificate (RFC 5280 §4.1.2.5). rustls checks it but does not expose it.
 
 use x509_parser::certificate::X509CertificateParser;
 use x509_parser::nom::Parser;

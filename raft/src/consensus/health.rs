@@ -3,7 +3,7 @@
 /// The health of a Raft group as seen by this member.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Health {
-    /// The group is starting, or has no generation yet.
+    /// The Raft group is starting: no instance of it runs on this member yet.
     Starting,
     /// This member is in contact with a leader, or is the leader and has a quorum.
     Ok,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
+use openraft::metrics::RaftMetrics;
 use parking_lot::Mutex;
 use raft_state::Incarnation;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard};
@@ -13,7 +14,7 @@ use types::{Instant, NodeId};
 use super::commit_stall::CommitStallDetector;
 use super::config::raft_config;
 use super::log_conflict::LogConflict;
-use crate::group::{Group, LogId, MemberId, StoredMembership, Vote, stable_voters};
+use crate::group::{Group, LogId, MemberId, StoredMembership, TypeConfig, Vote, stable_voters};
 use crate::network::{ClientFactory, LeadershipWatcher, Network};
 use crate::peers::local::LocalState;
 use crate::store::{LogStore, RaftHandle, StateMachine};
@@ -31,7 +32,7 @@ pub(crate) struct RaftInstance<G: Group> {
     pub(crate) raft: RaftHandle<G>,
     pub(crate) log: LogStore<G>,
     pub(crate) id: MemberId,
-    /// The group's generation, encoded as in the RPC header.
+    /// The group's generation, which tells its successive Raft logs apart, encoded as in the RPC header.
     pub(crate) generation: u64,
     pub(crate) proposal_gate: ProposalGate,
     /// Whether the store held a log or snapshot at startup. openraft's metrics show that only after a delay, during
@@ -96,25 +97,25 @@ impl<G: Group> RaftInstance<G> {
         })
     }
 
-    pub(crate) fn committed_membership(&self) -> StoredMembership<G> {
+    /// Runs `read` on openraft's latest metrics.
+    pub(super) fn read_metrics<T>(&self, read: impl FnOnce(&RaftMetrics<TypeConfig<G>>) -> T) -> T {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.committed_membership_config.as_ref().clone()
+        read(&metrics.borrow_watched())
+    }
+
+    pub(crate) fn committed_membership(&self) -> StoredMembership<G> {
+        self.read_metrics(|it| it.committed_membership_config.as_ref().clone())
     }
 
     /// The latest Raft membership in the log, committed or not.
     pub(crate) fn newest_membership(&self) -> StoredMembership<G> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.membership_config.as_ref().clone()
+        self.read_metrics(|it| it.membership_config.as_ref().clone())
     }
 
-    /// All incarnations of `node` in the latest membership, committed or not.
+    /// All incarnations (process runs) of `node` in the latest Raft membership, committed or not.
     pub(crate) fn incarnations(&self, node: NodeId) -> Vec<Incarnation> {
         let newest = self.newest_membership();
-        let ids = newest
-            .nodes()
-            .filter_map(|(id, ())| MemberId::from_u64(*id));
+        let ids = newest.nodes().filter_map(|it| MemberId::from_u64(*it.0));
         let of_node = ids.filter(|id| id.node == node);
         of_node.map(|id| id.incarnation).collect()
     }
@@ -125,7 +126,7 @@ impl<G: Group> RaftInstance<G> {
         voters.into_iter().filter_map(MemberId::from_u64)
     }
 
-    /// The incarnation of `node` that is a voter in the committed membership.
+    /// The incarnation (process run) of `node` that is a voter in the committed Raft membership.
     pub(crate) fn voting_incarnation(&self, node: NodeId) -> Option<Incarnation> {
         let voter = self.voters().find(|id| id.node == node);
         voter.map(|id| id.incarnation)
@@ -133,8 +134,7 @@ impl<G: Group> RaftInstance<G> {
 
     /// Whether this instance is a voter in the committed membership.
     pub(crate) fn is_voter(&self) -> bool {
-        let membership = self.committed_membership();
-        stable_voters::<G>(&membership).contains(&self.id.to_u64())
+        stable_voters::<G>(&self.committed_membership()).contains(&self.id.to_u64())
     }
 
     /// Whether this instance is a voter and has applied the log up to the committed membership entry.
@@ -176,16 +176,13 @@ impl<G: Group> RaftInstance<G> {
     /// Whether the group is initialized: the instance started with data, or has a membership with voters, committed or
     /// not.
     pub(crate) fn is_initialized(&self) -> bool {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        self.started_with_data || metrics.membership_config.voter_ids().next().is_some()
+        self.started_with_data
+            || self.read_metrics(|it| it.membership_config.voter_ids().next().is_some())
     }
 
     /// The current leader known to this instance, which may be the instance itself.
     pub(crate) fn leader(&self) -> Option<MemberId> {
-        let metrics = self.raft.metrics();
-        let leader = metrics.borrow_watched().current_leader;
-        leader.and_then(MemberId::from_u64)
+        MemberId::from_u64(self.read_metrics(|it| it.current_leader)?)
     }
 
     pub(crate) fn applied_index(&self) -> Option<u64> {
@@ -198,11 +195,7 @@ impl<G: Group> RaftInstance<G> {
     /// One call never does both. openraft defers the purge of entries that are being replicated, and a snapshot in
     /// between would lower its purge target, which fails an assertion.
     pub(crate) async fn compact_log(&self) {
-        let to_drop = {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            metrics.snapshot.filter(|last| metrics.purged < Some(*last))
-        };
+        let to_drop = self.read_metrics(|it| it.snapshot.filter(|last| it.purged < Some(*last)));
         let trigger = self.raft.trigger();
         // Both triggers fail only if the instance has stopped, and its log is then discarded.
         let _has_ended = match to_drop {
@@ -213,8 +206,8 @@ impl<G: Group> RaftInstance<G> {
 
     /// On the leader, records in the log store the highest index that another node has persisted. Without another node
     /// it records the applied index, because a node that joins later receives all committed state.
-    pub(crate) fn update_replicated_index(&self, local: &LocalState) {
-        let nodes: BTreeSet<_> = local.other_nodes().collect();
+    pub(crate) fn update_replicated_index(&self) {
+        let nodes: BTreeSet<_> = self.local.other_nodes().collect();
         let shared = if nodes.is_empty() {
             self.applied_index()
         } else {
@@ -234,7 +227,7 @@ impl<G: Group> RaftInstance<G> {
 
     /// Whether every node's log, including the local one, ends with an entry of the current leader. No node then holds
     /// an uncommitted entry of an earlier leader.
-    pub(crate) fn all_nodes_follow_leader(&self, local: &LocalState) -> bool {
+    pub(crate) fn all_nodes_follow_leader(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let is_from_leader = |at: &LogId<G>| at.leader_id == metrics.vote.leader_id;
@@ -249,7 +242,7 @@ impl<G: Group> RaftInstance<G> {
             .filter_map(|(id, _)| MemberId::from_u64(*id))
             .map(|member| member.node)
             .collect();
-        local.other_nodes().all(|node| following.contains(&node))
+        self.local.other_nodes().all(|id| following.contains(&id))
     }
 
     /// On the leader, the highest index up to `committed` that is on the local disk. The leader can commit entries that
@@ -294,29 +287,23 @@ impl<G: Group> RaftInstance<G> {
 
     /// Waits until this instance is a voter in the committed membership, or stops. Cancel safe.
     pub(crate) async fn wait_until_voter(&self) {
-        let mut metrics = self.raft.metrics();
-        while !self.is_voter() && self.fatal_error().is_none() {
-            if metrics.changed().await.is_err() {
-                return;
-            }
-        }
+        self.wait_until(|| self.is_voter()).await;
     }
 
     /// Waits until this instance is the leader, or stops. Cancel safe.
     pub(crate) async fn wait_until_leader(&self) {
+        let is_leader = || self.read_metrics(|it| it.state == ServerState::Leader);
+        self.wait_until(is_leader).await;
+    }
+
+    async fn wait_until(&self, is_done: impl Fn() -> bool) {
         let mut metrics = self.raft.metrics();
-        while metrics.borrow_watched().state != ServerState::Leader && self.fatal_error().is_none()
-        {
-            if metrics.changed().await.is_err() {
-                return;
-            }
-        }
+        while !is_done() && self.fatal_error().is_none() && metrics.changed().await.is_ok() {}
     }
 
     /// The error that stopped this instance; `None` while it runs.
     pub(crate) fn fatal_error(&self) -> Option<String> {
-        let metrics = self.raft.metrics();
-        let state = metrics.borrow_watched().running_state.clone();
+        let state = self.read_metrics(|it| it.running_state.clone());
         // Prefer the cause: openraft's own message names an internal operation that means nothing to an operator.
         let fatal = state.err()?;
         let cause = std::error::Error::source(&fatal).map(ToString::to_string);

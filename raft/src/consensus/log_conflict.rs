@@ -36,11 +36,9 @@ impl<V: PartialEq> LogConflict<V> {
     /// Records a conflict with the leader identified by `vote`. Returns `true` unless the previous conflict was with
     /// the same leader.
     pub(crate) fn record(&mut self, vote: V, now: Instant) -> bool {
-        let known = self.latest.take();
-        let known = known.filter(|conflict| conflict.vote == vote);
+        let known = self.latest.take().filter(|conflict| conflict.vote == vote);
         let is_new_leader = known.is_none();
-        let ongoing =
-            known.filter(|conflict| now.saturating_since(conflict.last_seen_at) < CONFLICT_EXPIRY);
+        let ongoing = known.filter(|it| now.saturating_since(it.last_seen_at) < CONFLICT_EXPIRY);
         self.latest = Some(LeaderConflict {
             vote,
             first_seen_at: ongoing.map_or(now, |conflict| conflict.first_seen_at),
@@ -52,12 +50,10 @@ impl<V: PartialEq> LogConflict<V> {
     /// Whether the conflict with the leader identified by `vote` is persistent and has not expired.
     pub(crate) fn is_persistent(&self, vote: &V, now: Instant) -> bool {
         self.latest.as_ref().is_some_and(|conflict| {
+            let (first, last) = (conflict.first_seen_at, conflict.last_seen_at);
             conflict.vote == *vote
-                && conflict
-                    .last_seen_at
-                    .saturating_since(conflict.first_seen_at)
-                    >= CONFLICT_PERSISTENT_AFTER
-                && now.saturating_since(conflict.last_seen_at) < CONFLICT_EXPIRY
+                && last.saturating_since(first) >= CONFLICT_PERSISTENT_AFTER
+                && now.saturating_since(last) < CONFLICT_EXPIRY
         })
     }
 }

@@ -69,7 +69,7 @@ impl<G: Group> Proposer<G> {
         started: Instant,
     ) -> Result<G::Outcome, ProposeError> {
         let (group, timeout) = (G::NAME, self.local.timing.propose_timeout);
-        let mut unanswered_attempts = UnansweredAttempts::default();
+        let mut attempts = UnansweredAttempts::default();
         loop {
             let waited = self.local.clock.now() - started;
             let unanswered = ProposeError::Unknown { group, waited };
@@ -78,7 +78,7 @@ impl<G: Group> Proposer<G> {
                 None => (waited >= timeout).then_some(ProposeError::NoLeader { group, waited }),
             };
             if let Some(failure) = failure {
-                let may_commit = unanswered_attempts.has_any();
+                let may_commit = attempts.has_any();
                 return Err(if may_commit { unanswered } else { failure });
             }
             let Some((running, leader)) = self.instance_and_leader() else {
@@ -89,11 +89,9 @@ impl<G: Group> Proposer<G> {
             let generation = running.generation;
             match self.propose_once(&running, leader, command, left).await {
                 ProposeReply::Done(outcome) => {
-                    let conclusion =
-                        unanswered_attempts.outcome_certainty::<G>(generation, command, &outcome);
-                    let is_known = self
-                        .is_outcome_final(conclusion, &running, started + timeout)
-                        .await;
+                    let certainty = attempts.outcome_certainty::<G>(generation, command, &outcome);
+                    let deadline = started + timeout;
+                    let is_known = self.is_outcome_final(certainty, &running, deadline).await;
                     return is_known.then_some(outcome).ok_or(unanswered);
                 }
                 ProposeReply::NotLeader(_) => {}
@@ -101,28 +99,28 @@ impl<G: Group> Proposer<G> {
                 ProposeReply::Unknown
                     if crate::mutants::is_enabled(crate::mutants::Mutant::UnknownAsFailed) => {}
                 ProposeReply::Unknown => {
-                    unanswered_attempts.0.insert(generation);
+                    attempts.0.insert(generation);
                 }
                 // A leader may have received an earlier attempt, so the outcome is still unknown.
-                ProposeReply::Frozen if unanswered_attempts.has_any() => {}
+                ProposeReply::Frozen if attempts.has_any() => {}
                 ProposeReply::Frozen => return Err(ProposeError::Frozen { group }),
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 
-    /// Whether the last attempt's outcome, rated as `conclusion`, holds for all attempts of the proposal. May wait
+    /// Whether the last attempt's outcome, rated as `certainty`, holds for all attempts of the proposal. May wait
     /// until `deadline`.
     ///
     /// The group's log is conclusive only once neither node holds uncommitted entries of an earlier leader. Otherwise a
     /// node that is isolated again and forces quorum could still commit the first attempt.
     async fn is_outcome_final(
         &self,
-        conclusion: OutcomeCertainty,
+        certainty: OutcomeCertainty,
         running: &RaftInstance<G>,
         deadline: Instant,
     ) -> bool {
-        match conclusion {
+        match certainty {
             OutcomeCertainty::Final => return true,
             OutcomeCertainty::FinalInThisLog => {}
             OutcomeCertainty::Inconclusive => return false,
@@ -132,7 +130,7 @@ impl<G: Group> Proposer<G> {
             return true;
         }
         let local = &self.local;
-        while !running.all_nodes_follow_leader(local) {
+        while !running.all_nodes_follow_leader() {
             // Do not wait for a node that is down: a live follower is seen several times per election timeout.
             let timeout = local.timing.control.election_max * 2;
             let is_reachable = |node| local.last_seen_ago(node).is_some_and(|ago| ago < timeout);
@@ -160,7 +158,7 @@ impl<G: Group> Proposer<G> {
     ) -> ProposeReply<G::Outcome> {
         let timeout = time_left.min(ATTEMPT_TIMEOUT);
         let reply = if leader == running.id {
-            let proposal = propose_locally(&self.local, running, command.clone());
+            let proposal = propose_locally(running, command.clone());
             let reply = tokio::time::timeout(timeout, proposal).await;
             reply.map_or(RpcOutcome::Unknown, RpcOutcome::Replied)
         } else {

@@ -98,9 +98,7 @@ impl<G: Group> RaftInstance<G> {
     }
 
     fn activity_marker(&self) -> ActivityMarker<G> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        (metrics.vote, metrics.state, metrics.last_log_index)
+        self.read_metrics(|it| (it.vote, it.state, it.last_log_index))
     }
 
     /// Waits until the vote, role or last log index changes, or the instance stops. Cancel safe.
@@ -131,9 +129,7 @@ impl<G: Group> RaftInstance<G> {
         };
         let is_ready = |voter: MemberId| {
             let id = voter.to_u64();
-            let silence = local
-                .last_ack_times
-                .time_since_ack((G::NAME, id), local.clock.now());
+            let silence = local.time_since_ack((G::NAME, id));
             matched.as_ref().and_then(|all| all.get(&id)) == Some(&last)
                 && silence.is_some_and(|silence| silence < max_silence)
                 && local.quiet_mode.is_allowed_by(voter.node)

@@ -64,8 +64,8 @@ impl<G: Group> InstanceSlot<G> {
     }
 
     pub(crate) fn record_leader_contact(&self, now: Instant) {
-        self.leader_last_seen
-            .store(now.as_nanos().max(1), Ordering::Relaxed);
+        let nanos = now.as_nanos().max(1);
+        self.leader_last_seen.store(nanos, Ordering::Relaxed);
     }
 
     /// Whether a message from a leader arrived at or after `at`.
@@ -124,20 +124,16 @@ impl<G: Group> InstanceSlot<G> {
         let applied = applied.as_ref().map(LogId::<G>::index);
         // A reachable leader may still have lost its quorum.
         let stuck = running.commit_stall.lock().is_stalled(last, applied, now);
-        if metrics.state == ServerState::Leader {
+        let has_contact = if metrics.state == ServerState::Leader {
             let alone = metrics.membership_config.voter_ids().count() <= 1;
             let acked_at = metrics.last_quorum_acked.as_ref();
-            let acknowledged = acked_at.is_some_and(|at| at.elapsed() < timeout);
-            return if (alone || acknowledged || was_quiet) && !stuck {
-                Health::Ok
-            } else {
-                Health::NoQuorum
-            };
-        }
-        let last_seen = self.leader_last_seen.load(Ordering::Relaxed);
-        if stuck || running.has_log_conflict(&metrics.vote, now) {
-            Health::NoQuorum
-        } else if was_quiet || last_seen != 0 && is_recent(Instant::from_nanos(last_seen)) {
+            alone || was_quiet || acked_at.is_some_and(|at| at.elapsed() < timeout)
+        } else {
+            let last_seen = self.leader_last_seen.load(Ordering::Relaxed);
+            let saw_leader = last_seen != 0 && is_recent(Instant::from_nanos(last_seen));
+            !running.has_log_conflict(&metrics.vote, now) && (was_quiet || saw_leader)
+        };
+        if has_contact && !stuck {
             Health::Ok
         } else {
             Health::NoQuorum

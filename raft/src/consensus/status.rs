@@ -27,7 +27,8 @@ pub struct GroupStatus {
     pub leader: Option<NodeId>,
     /// The current Raft term.
     pub term: u64,
-    /// The group's generation number; 0 while the group is not running on this member.
+    /// The group's generation number, which rises whenever the group restarts with a new Raft log; 0 while the group is
+    /// not running on this member.
     pub generation: u64,
     /// The node that started the current cluster generation. `None` for the state group, whose bootstrap node is
     /// recorded in the control state.
@@ -82,9 +83,9 @@ pub struct MemberStatus {
     pub addresses: Vec<SocketAddr>,
     /// The member's role in the committed Raft membership.
     pub role: MemberRole,
-    /// The member's incarnation in the Raft membership; `None` if it is absent.
+    /// The member's incarnation (process run number) in the Raft membership; `None` if it is absent.
     pub incarnation: Option<Incarnation>,
-    /// The member's software version; `None` until it has sent a hello reply.
+    /// The member's software version; `None` until it has answered a status poll (hello).
     pub software: Option<String>,
     /// The time since the member's last request or hello reply; `None` for the local member, or if there was none.
     pub last_seen_ago: Option<Duration>,
@@ -112,7 +113,7 @@ pub enum MemberRole {
     Stopped,
     /// The member receives the log but does not vote yet.
     Learner,
-    /// The member is not in the Raft membership, or only under a superseded incarnation.
+    /// The member is not in the Raft membership, or only under the ID that it had before a restart.
     Absent,
 }
 
@@ -242,11 +243,7 @@ fn member_status<G: Group>(
         incarnation: id.and_then(MemberId::from_u64).map(|id| id.incarnation),
         software: local.software_of(member.id),
         last_seen_ago: local.last_seen_ago(member.id),
-        acknowledged_ago: id.and_then(|id| {
-            local
-                .last_ack_times
-                .time_since_ack((G::NAME, id), local.clock.now())
-        }),
+        acknowledged_ago: id.and_then(|id| local.time_since_ack((G::NAME, id))),
         match_index: id.and_then(|id| known.match_indexes.get(&id).copied()),
         fault: local.fault_of(member.id),
         excessive_rtt: local.excessive_rtt(member.id),

@@ -17,7 +17,6 @@ use super::propose::Proposer;
 use super::slot::InstanceSlot;
 use crate::group::{Group, MemberId, stable_voters};
 use crate::network::{GroupJoinReply, request_group_join};
-use crate::peers::local::LocalState;
 
 /// The timeout for a learner to catch up with the log, and separately for its promotion to voter. On expiry the joining
 /// member must retry.
@@ -29,12 +28,11 @@ pub(crate) const QUICK_RPC_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// On the leader, adds `joiner` as a learner and promotes it to voter once it has caught up.
 pub(crate) async fn admit_as_voter<G: Group>(
-    local: &LocalState,
     slot: &InstanceSlot<G>,
     running: &RaftInstance<G>,
     joiner: MemberId,
 ) -> GroupJoinReply {
-    let raft = &running.raft;
+    let (raft, local) = (&running.raft, &running.local);
     if !raft.is_leader() {
         return GroupJoinReply::NotLeader;
     }
@@ -42,10 +40,8 @@ pub(crate) async fn admit_as_voter<G: Group>(
         tracing::debug!(group = %G::NAME, node = %joiner.node, "group join refused: not a member");
         return GroupJoinReply::RetryLater;
     }
-    let (Ok(_membership_guard), Some(_entered)) = (
-        slot.membership_lock.try_lock(),
-        running.proposal_gate.enter(),
-    ) else {
+    let lock = slot.membership_lock.try_lock();
+    let (Ok(_lock), Some(_entered)) = (lock, running.proposal_gate.enter()) else {
         return GroupJoinReply::RetryLater;
     };
     if let Some(later) = running.incarnations(joiner.node).into_iter().max()
@@ -68,9 +64,8 @@ pub(crate) async fn admit_as_voter<G: Group>(
         // A leader that is being removed admits no members.
         return GroupJoinReply::RetryLater;
     }
-    let learned =
-        tokio::time::timeout(CATCH_UP_TIMEOUT, add_learner_and_wait(running, joiner)).await;
-    if !matches!(learned, Ok(true)) {
+    let learning = tokio::time::timeout(CATCH_UP_TIMEOUT, add_learner_and_wait(running, joiner));
+    if !matches!(learning.await, Ok(true)) {
         return GroupJoinReply::RetryLater;
     }
     let voters = voters_after_promotion(voters.into_iter(), joiner);
@@ -148,7 +143,7 @@ fn stale_incarnation_message(later: Incarnation, joiner: MemberId) -> String {
 /// change which the previous leader left unfinished.
 pub(crate) async fn request_admission<G: Group>(proposer: &Proposer<G>, running: &RaftInstance<G>) {
     if running.raft.is_leader() {
-        admit_as_voter(&proposer.local, &proposer.slot, running, running.id).await;
+        admit_as_voter(&proposer.slot, running, running.id).await;
     } else {
         request_group_join::<G>(&proposer.client_factory(running), running.id, JOIN_TIMEOUT).await;
     }

@@ -3,7 +3,7 @@
 use raft_state::Incarnation;
 use types::NodeId;
 
-/// A Raft node ID: one incarnation of a member. A member that has lost its log rejoins under a new ID.
+/// A Raft node ID: a member and one incarnation (process run) of it. A member that lost its log gets a new ID.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) struct MemberId {
     pub(crate) node: NodeId,

@@ -1,7 +1,6 @@
 //! The openraft type configuration of both groups.
 //!
-//! The rest of the crate is generic over [`Group`]; this module holds the differences between the
-//! groups.
+//! The rest of the crate is generic over [`Group`]; this module holds the differences between the groups.
 
 pub(crate) mod async_runtime;
 mod member_id;
@@ -52,7 +51,6 @@ impl GroupName {
         }
     }
 
-    /// Decodes the group number of an RPC header.
     pub(crate) const fn from_wire(number: u32) -> Option<Self> {
         match number {
             1 => Some(Self::Control),
@@ -73,11 +71,13 @@ pub(crate) trait Group:
 
     fn apply(state: &mut Self::State, command: &Self::Command) -> Self::Outcome;
     fn checksum(state: &Self::State) -> Checksum;
-    /// Borrows `state` for inspection by a `Probe`.
+    /// Borrows `state` for inspection by the simulator's `ApplyObserver`.
     fn state_view(state: &Self::State) -> StateView<'_>;
     /// The size in bytes of the configuration text that `command` commits, if any. Such commands must be retained even
     /// if their cluster generation is superseded.
-    fn config_size(command: &Self::Command) -> Option<usize>;
+    fn config_size(_command: &Self::Command) -> Option<usize> {
+        None
+    }
     /// Identifies `command` for tracing, if it commits a configuration.
     fn commit_key(_command: &Self::Command) -> Option<CommitKey> {
         None
@@ -87,25 +87,34 @@ pub(crate) trait Group:
     /// The outcome that rejects a configuration commit because `count` earlier commits have not reached another node
     /// and exhaust the size limit for unreplicated commits.
     fn history_full_outcome(count: u64) -> Self::Outcome;
-    /// Whether `command` replaces the state group's generation, which is allowed only while that group is unhealthy.
-    fn ends_state_generation(command: &Self::Command) -> bool;
+    /// Whether `command` restarts the state group with an empty log, which is allowed only while that group is
+    /// unhealthy.
+    fn ends_state_generation(_command: &Self::Command) -> bool {
+        false
+    }
     /// Removes the operator and client data from `command`, before it is sent to a witness.
     fn redact_for_witness(command: &mut Self::Command);
     /// The placeholder that a witness receives instead of a command whose whole content was removed.
     fn redacted_command() -> Self::Command;
     /// Whether `command` is the placeholder that [`Group::redact_for_witness`] produces.
     fn is_redacted(command: &Self::Command) -> bool;
-    /// The only member incarnation that may propose `command`; `None` if any member may.
-    fn required_proposer(command: &Self::Command) -> Option<MemberId>;
+    /// The only Raft node that may propose `command`; `None` if any may, as for a forwarded operator's request.
+    fn required_proposer(_command: &Self::Command) -> Option<MemberId> {
+        None
+    }
     /// Removes the data that a witness must not receive from `state`.
     fn redact_state_for_witness(state: &mut Self::State);
     /// The outcome of an entry that carries no command.
     fn empty_outcome() -> Self::Outcome;
     /// Whether `outcome` is valid even if an earlier attempt of the same command was already applied.
-    fn is_conclusive(outcome: &Self::Outcome) -> bool;
+    fn is_conclusive(_outcome: &Self::Outcome) -> bool {
+        true
+    }
     /// Whether `outcome` is valid even if an earlier attempt of `command` was applied, given that all attempts went to
     /// the same Raft log.
-    fn is_conclusive_in_same_log(command: &Self::Command, outcome: &Self::Outcome) -> bool;
+    fn is_conclusive_in_same_log(_command: &Self::Command, _outcome: &Self::Outcome) -> bool {
+        true
+    }
 }
 
 /// The `Group` type of the durable control group.
@@ -178,11 +187,6 @@ impl Group for ControlGroup {
 
     fn is_redacted(command: &ControlCommand) -> bool {
         matches!(command, ControlCommand::Stripped)
-    }
-
-    /// Returns `None`: any member may propose a control command, because it may forward an operator's request.
-    fn required_proposer(_: &ControlCommand) -> Option<MemberId> {
-        None
     }
 
     fn redact_state_for_witness(state: &mut ControlState) {
@@ -301,20 +305,12 @@ impl Group for MemoryGroup {
         StateView::State(state)
     }
 
-    fn config_size(_: &StateCommand) -> Option<usize> {
-        None
-    }
-
     fn command_size(command: &StateCommand) -> usize {
         command.encoded_len()
     }
 
     fn history_full_outcome(_: u64) -> StateOutcome {
         StateOutcome::Nothing
-    }
-
-    fn ends_state_generation(_: &StateCommand) -> bool {
-        false
     }
 
     fn redact_for_witness(command: &mut StateCommand) {
@@ -347,14 +343,6 @@ impl Group for MemoryGroup {
 
     fn empty_outcome() -> StateOutcome {
         StateOutcome::Nothing
-    }
-
-    fn is_conclusive(_: &StateOutcome) -> bool {
-        true
-    }
-
-    fn is_conclusive_in_same_log(_: &StateCommand, _: &StateOutcome) -> bool {
-        true
     }
 }
 
@@ -394,6 +382,7 @@ pub(crate) type Membership = openraft::Membership<u64, ()>;
 pub(crate) type LogId<G> = LogIdOf<TypeConfig<G>>;
 pub(crate) type Vote<G> = VoteOf<TypeConfig<G>>;
 pub(crate) type Entry<G> = openraft::alias::EntryOf<TypeConfig<G>>;
+pub(crate) type AppendRequest<G> = openraft::raft::AppendEntriesRequest<TypeConfig<G>>;
 pub(crate) type SnapshotMeta<G> = SnapshotMetaOf<TypeConfig<G>>;
 pub(crate) type SnapshotOf<G> =
     Snapshot<CommittedLeaderIdOf<TypeConfig<G>>, Membership, <G as Group>::State>;

@@ -8,12 +8,12 @@ use raft_state::{ClusterState, ControlState, Versioned};
 
 use super::{Group, GroupName, LogId};
 
-/// The location of an entry in the log of one group and generation.
+/// Identifies a log entry across both Raft groups and all their restarts with a new log.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct LogLocation {
     /// The Raft group.
     pub group: GroupName,
-    /// The group's generation, encoded as in the RPC header.
+    /// The group's generation, which tells its successive Raft logs apart, encoded as in the RPC header.
     pub generation: u64,
     /// The log index.
     pub index: u64,
@@ -59,11 +59,7 @@ pub(crate) struct GroupObserver {
 
 impl GroupObserver {
     /// Encodes an entry's `payload` for the observer. Called before the entry is applied, which consumes the payload.
-    #[expect(
-        clippy::unused_self,
-        reason = "payloads are encoded only if there is a probe"
-    )]
-    pub(crate) fn content_of<G: Group>(&self, payload: &Payload<G>) -> AppliedContent {
+    pub(crate) fn content_of<G: Group>(payload: &Payload<G>) -> AppliedContent {
         match payload {
             EntryPayload::Blank | EntryPayload::Membership(_) => AppliedContent::RaftInternal,
             // Encoding cannot fail for a command that was appended.
@@ -87,9 +83,5 @@ impl GroupObserver {
         };
         self.probe
             .on_applied(location, content, G::state_view(state));
-    }
-
-    pub(crate) fn report_snapshot<G: Group>(&self, at: &LogId<G>, state: &G::State) {
-        self.report_applied::<G>(at, AppliedContent::Snapshot, state);
     }
 }

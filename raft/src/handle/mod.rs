@@ -109,8 +109,8 @@ impl Control {
         Ok(cluster_generation)
     }
 
-    /// Whether the other node has lost its store after committing alone in a later cluster generation. It joins this
-    /// node only after an operator forces quorum here, which abandons those commits.
+    /// Whether the other node has lost its store after it forced quorum and committed alone. It joins this node only
+    /// after an operator forces quorum here, which abandons those commits.
     pub fn peer_lost_later_generation(&self) -> bool {
         let current = self.cluster_generation.get().cluster_generation;
         current.is_some_and(|current| self.local.peer_lost_later_data(current))
@@ -126,7 +126,7 @@ impl Control {
         self.storage.cloned()
     }
 
-    /// This member's cluster generation and step-down state.
+    /// The control group history (cluster generation) that this member follows, and its recovery from forced quorums.
     pub fn cluster_generation(&self) -> ClusterGenerationStatus {
         self.cluster_generation.cloned()
     }
@@ -243,12 +243,12 @@ impl StateGroup {
         self.pending.refused_count()
     }
 
-    /// How many times since startup this node has republished its state into a new generation of the state group.
+    /// How often this process has replicated its sessions again because the state group restarted with an empty log.
     pub fn republish_count(&self) -> u64 {
         self.pending.republish_count()
     }
 
-    /// The number of changes from an earlier state generation that wait to be republished.
+    /// The number of session changes that must be replicated again because the state group restarted with an empty log.
     pub fn republish_backlog(&self) -> usize {
         self.pending.backlog_len()
     }
@@ -320,7 +320,7 @@ impl StateGroup {
         self.local.snapshot_buffers.progress(GroupName::State)
     }
 
-    /// The incarnation number of this process.
+    /// The incarnation of this process: a number that rises with each start of the member.
     pub fn incarnation(&self) -> Incarnation {
         self.local.incarnation
     }

@@ -96,6 +96,10 @@ impl From<RpcFailure> for MembersError {
     }
 }
 
+fn refused<E: std::fmt::Display>(reason: E) -> MembersError {
+    MembersError::Refused(reason.to_string())
+}
+
 /// Commits `command`. A timeout or broken connection becomes `Unknown`, because the change may still commit.
 async fn commit_members_command(
     control: &Control,
@@ -183,9 +187,7 @@ impl Membership {
         issuer.wait_until_in_member_list().await?;
         let local = &self.control.local;
         local.check_clocks().map_err(MembersError::Refused)?;
-        let label = |text: &str| {
-            DnsLabel::new(text).map_err(|error| MembersError::Refused(error.to_string()))
-        };
+        let label = |text: &str| DnsLabel::new(text).map_err(refused);
         let secret = Secret::random().ok_or(MembersError::NoRandomness)?;
         let now_unix_s = local.clock.unix_millis() / 1_000;
         let expires_unix_s = now_unix_s.saturating_add(ttl.as_secs());
@@ -196,14 +198,9 @@ impl Membership {
             secret,
             expires_unix_s,
             kind,
-            name: match &replaces {
-                Some(name) => Some(label(name.as_str())?),
-                None => None,
-            },
+            name: replaces.as_ref().map(|it| label(it.as_str())).transpose()?,
         };
-        let text = token
-            .to_text()
-            .map_err(|error| MembersError::Refused(error.to_string()))?;
+        let text = token.to_text().map_err(refused)?;
         let command = MembersCommand::AddToken {
             hash: secret.hash(),
             kind,
@@ -213,7 +210,7 @@ impl Membership {
         };
         let outcome = commit_members_command(&self.control, command).await?;
         if outcome != MembersOutcome::TokenAdded {
-            return Err(MembersError::Refused(outcome.to_string()));
+            return Err(refused(outcome));
         }
         Ok(IssuedJoinToken {
             id: token_id(&secret.hash()),
@@ -248,7 +245,7 @@ impl Membership {
         };
         let outcome = commit_members_command(&self.control, command).await?;
         if outcome == MembersOutcome::LastNode {
-            return Err(MembersError::Refused(outcome.to_string()));
+            return Err(refused(outcome));
         }
         let mut committed = self.control.watch();
         let gone = committed.wait_for(|state| state.members().get(record.id).is_none());
@@ -301,11 +298,8 @@ impl Membership {
 
     /// The unused, unexpired join tokens, ordered by expiry time.
     pub fn unused_tokens(&self) -> Vec<UnusedJoinToken> {
-        let mut open: Vec<_> = self
-            .unused_tokens_by_hash()
-            .into_iter()
-            .map(|(_, token)| token)
-            .collect();
+        let by_hash = self.unused_tokens_by_hash();
+        let mut open: Vec<_> = by_hash.into_iter().map(|(_, token)| token).collect();
         open.sort_by_key(|token| token.expires_unix_s);
         open
     }
@@ -314,8 +308,7 @@ impl Membership {
         let state = self.control.state();
         let now = self.control.local.clock.unix_millis() / 1_000;
         let tokens = state.members().tokens();
-        let open =
-            tokens.filter(|(_, token)| token.redeemed_by.is_none() && token.expires_unix_s > now);
+        let open = tokens.filter(|(_, it)| it.redeemed_by.is_none() && it.expires_unix_s > now);
         open.map(|(hash, token)| {
             let open = UnusedJoinToken {
                 id: token_id(hash),
@@ -338,10 +331,8 @@ impl Membership {
         if let Some(id) = ids.iter().find(unknown) {
             return Err(MembersError::NoSuchToken { id: id.clone() });
         }
-        let is_selected = |(_, token): &&(Fingerprint, UnusedJoinToken)| {
-            ids.is_empty() || ids.contains(&token.id)
-        };
-        let selected = open.iter().filter(is_selected);
+        let is_selected = |token: &UnusedJoinToken| ids.is_empty() || ids.contains(&token.id);
+        let selected = open.iter().filter(|(_, token)| is_selected(token));
         let hashes: Vec<_> = selected.map(|(hash, _)| *hash).collect();
         if hashes.is_empty() {
             return Ok(Vec::new());
@@ -349,7 +340,7 @@ impl Membership {
         let command = MembersCommand::RevokeTokens { hashes };
         let outcome = commit_members_command(&self.control, command).await?;
         let MembersOutcome::TokensRevoked { hashes } = outcome else {
-            return Err(MembersError::Refused(outcome.to_string()));
+            return Err(refused(outcome));
         };
         // A token may have been redeemed before the revocation committed.
         let is_left = |id: &&String| !hashes.iter().any(|hash| token_id(hash) == **id);

@@ -1,8 +1,7 @@
 //! Removes a leaving member: first from both groups, then from the member list.
 //!
-//! An unlisted member is rejected, so a group that still contained it would lose its vote
-//! permanently. Only the group's leader or an up-to-date voter can therefore confirm that the
-//! member has left a group.
+//! An unlisted member is rejected, so a group that still contained it would lose its vote permanently. Only the group's
+//! leader or an up-to-date voter can therefore confirm that the member has left a group.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,7 +14,7 @@ use super::update::propose_members_command;
 use crate::consensus::health::Health;
 use crate::consensus::instance::RaftInstance;
 use crate::consensus::slot::InstanceSlot;
-use crate::group::{Group, MemberId, MemoryGroup, StoredMembership};
+use crate::group::{Group, MemberId, MemoryGroup};
 use crate::handle::{Control, StateGroup};
 use crate::peers::local::LocalState;
 
@@ -24,24 +23,22 @@ const MEMBERSHIP_CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Removes leaving members from each group that this member leads, and from the member list once they are out of both.
 pub async fn remove_leaving_members(control: &Control, state: &StateGroup) {
-    let local = &control.local;
     let committed = control.state();
     let control_group = control.slot.running_instance();
-    if control_group.is_some_and(|running| is_up_to_date(local, &control.slot, &running)) {
+    if control_group.is_some_and(|running| is_up_to_date(&control.slot, &running)) {
         for node in nodes_not_in_member_list(&state.slot, committed.members()) {
-            remove_from_group(local, &state.slot, node).await;
+            remove_from_group(&state.slot, node).await;
         }
     }
     let leaving = committed.members().iter();
     let leaving = leaving.filter(|record| record.membership_state == MembershipState::Leaving);
     for record in leaving {
-        let out_of_state = remove_from_group(local, &state.slot, record.id).await;
+        let out_of_state = remove_from_group(&state.slot, record.id).await;
         let is_local = record.id == control.local.member.id;
         // State group first: a leaving state group leader must remove itself, and learns of its removal only through
         // the control group.
         let may_leave_control = out_of_state || is_local && !is_leader(&state.slot);
-        let out_of_control =
-            may_leave_control && remove_from_group(local, &control.slot, record.id).await;
+        let out_of_control = may_leave_control && remove_from_group(&control.slot, record.id).await;
         if !(out_of_control && out_of_state && is_leader(&control.slot)) || is_local {
             continue;
         }
@@ -83,9 +80,7 @@ fn nodes_not_in_member_list(
 ) -> BTreeSet<NodeId> {
     let running = slot.running_instance().filter(|_| !members.is_empty());
     let newest = running.map(|running| running.newest_membership());
-    let ids = newest
-        .iter()
-        .flat_map(StoredMembership::<MemoryGroup>::nodes);
+    let ids = newest.iter().flat_map(|it| it.membership().nodes());
     let nodes = ids.filter_map(|(id, ())| MemberId::from_u64(*id));
     let nodes = nodes.map(|id| id.node);
     nodes.filter(|node| members.get(*node).is_none()).collect()
@@ -93,11 +88,8 @@ fn nodes_not_in_member_list(
 
 /// Whether this member has the group's current committed state: it is the leader, or a caught-up voter in contact with
 /// the leader.
-fn is_up_to_date<G: Group>(
-    local: &LocalState,
-    slot: &InstanceSlot<G>,
-    running: &RaftInstance<G>,
-) -> bool {
+fn is_up_to_date<G: Group>(slot: &InstanceSlot<G>, running: &RaftInstance<G>) -> bool {
+    let local = &running.local;
     if running.raft.is_leader() {
         return true;
     }
@@ -124,14 +116,11 @@ fn could_lead(local: &LocalState, id: u64) -> bool {
 
 /// On the leader, removes every incarnation of `node` from a group. Returns `true` once none is left in the committed
 /// membership.
-async fn remove_from_group<G: Group>(
-    local: &LocalState,
-    slot: &InstanceSlot<G>,
-    node: NodeId,
-) -> bool {
+async fn remove_from_group<G: Group>(slot: &InstanceSlot<G>, node: NodeId) -> bool {
     let Some(running) = slot.running_instance() else {
         return false;
     };
+    let local = &running.local;
     let is_of_node = |id: &u64| MemberId::from_u64(*id).is_some_and(|id| id.node == node);
     let newest = running.newest_membership();
     let membership = newest.membership();
@@ -141,15 +130,13 @@ async fn remove_from_group<G: Group>(
     if !has_vote && learners.is_empty() {
         let committed = running.committed_membership();
         let is_out = !committed.membership().voter_ids().any(|id| is_of_node(&id));
-        return is_out && is_up_to_date(local, slot, &running);
+        return is_out && is_up_to_date(slot, &running);
     }
     if !running.raft.is_leader() {
         return false;
     }
-    let (Ok(_membership_guard), Some(_entered)) = (
-        slot.membership_lock.try_lock(),
-        running.proposal_gate.enter(),
-    ) else {
+    let lock = slot.membership_lock.try_lock();
+    let (Ok(_lock), Some(_entered)) = (lock, running.proposal_gate.enter()) else {
         return false;
     };
     let change = if has_vote {

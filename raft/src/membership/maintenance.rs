@@ -9,19 +9,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use identity::{Certificate, CredentialsError, DnsLabel, MemberKey, Subject};
+use identity::{Certificate, CredentialsError, MemberKey, Subject};
 use raft_state::{ControlState, MemberRecord, MembersCommand, MembershipState};
 use runtime::Shutdown;
 use runtime::files;
 use tokio::sync::{mpsc, oneshot};
-use types::MemberKind;
 
 use super::join::issuer::Issuer;
 use super::leaving::{release_removed_port_blocks, remove_leaving_members};
 use super::renewal_schedule::RenewalSchedule;
 use super::update::propose_members_command;
 use crate::handle::{Control, StateGroup};
-use crate::network::grpc::tls::certificate_record;
+use crate::network::grpc::tls::{certificate_record, member_subject};
 use crate::network::grpc::{GrpcTransport, TlsContext};
 use crate::plan::{Member, TlsFiles};
 use crate::protocol::transport::RpcFailure;
@@ -80,7 +79,6 @@ pub(crate) struct SignedCertificate {
 }
 
 impl MembershipTask {
-    /// Runs the membership task until shutdown.
     pub(crate) async fn run(mut self, mut shutdown: Shutdown) {
         let clock = self.control.local.clock;
         let mut schedule = RenewalSchedule::default();
@@ -90,7 +88,6 @@ impl MembershipTask {
                 biased;
                 () = shutdown.requested() => return,
                 Some(reply) = self.renewal_requests.recv() => {
-                    // The caller may have stopped waiting.
                     let _caller_gone = reply.send(self.renew_certificate().await);
                 }
                 () = self.control.local.quiet_mode.sleep_between_polls(POLL_INTERVAL) => {}
@@ -118,15 +115,8 @@ impl MembershipTask {
     /// The subject of this member's certificate; `None` if the cluster CA did not issue it.
     fn subject(&self) -> Option<Subject> {
         let local = &self.control.local;
-        let subject = Subject {
-            cluster: DnsLabel::new(&local.cluster_id).ok()?,
-            member: DnsLabel::new(local.member.name.as_str()).ok()?,
-        };
-        let certificate = self.tls.current();
-        certificate
-            .certificate()
-            .is_issued_to(&subject)
-            .then_some(subject)
+        let subject = member_subject(&local.cluster_id, &local.member.name);
+        subject.filter(|subject| self.tls.current().certificate().is_issued_to(subject))
     }
 
     /// Generates a new key and obtains a certificate for it. The old certificate stays valid, so no connection is
@@ -152,10 +142,8 @@ impl MembershipTask {
         let credentials = self.tls.current().with_new_certificate(file_content)?;
         files::replace(&self.tls_files.cert, file_content, files::ReadAccess::Owner)?;
         self.tls.replace_credentials(credentials);
-        tracing::info!(
-            until = certificate.validity().until,
-            "this member's certificate was renewed"
-        );
+        let until = certificate.validity().until;
+        tracing::info!(until, "this member's certificate was renewed");
         let certificate = certificate.clone();
         self.unsaved_certificate = None;
         Ok(certificate)
@@ -165,17 +153,13 @@ impl MembershipTask {
         let key = MemberKey::generate()?;
         let request = key.certificate_request(subject)?;
         let local_id = self.control.local.member.id;
-        let in_use = certificate_record(self.tls.current().certificate());
+        let in_use = Some(certificate_record(self.tls.current().certificate()));
+        let member = (local_id, in_use);
         let signed = match &self.issuer {
-            Some(issuer) => {
-                issuer
-                    .issue_certificate((local_id, Some(in_use)), &request)
-                    .await
-            }
+            Some(issuer) => issuer.issue_certificate(member, &request).await,
             None => self.request_certificate(&request).await,
         };
-        let certificate =
-            signed.map_err(|failure| RenewError::SigningFailed(failure.to_string()))?;
+        let certificate = signed.map_err(|why| RenewError::SigningFailed(why.to_string()))?;
         Ok(SignedCertificate {
             file_content: certificate.to_pem() + &key.to_pem(),
             certificate,
@@ -188,12 +172,8 @@ impl MembershipTask {
         request: &identity::CertificateRequest,
     ) -> Result<Certificate, RpcFailure> {
         let view = self.control.local.roster.current();
-        let nodes = view
-            .members()
-            .iter()
-            .filter(|member| member.kind == MemberKind::Node);
         let mut last = RpcFailure::NotSent("no node is available".to_owned());
-        for node in nodes {
+        for node in view.nodes() {
             match self.transport.request_renewal(node.id, request).await {
                 Ok(certificate) => return Ok(certificate),
                 Err(failure) => last = failure,
@@ -214,13 +194,10 @@ impl MembershipTask {
         let local = &self.control.local;
         let view = local.roster.current();
         let is_bootstrap_node = view.bootstrap_node() == Some(local.member.id);
-        let committed = self
-            .control
-            .slot
-            .running_instance()
-            .is_some_and(|running| running.is_voter());
+        let running = self.control.slot.running_instance();
+        let is_voter = running.is_some_and(|running| running.is_voter());
         let is_initialized = self.has_member_list(state);
-        if self.issuer.is_none() || is_initialized || !is_bootstrap_node || !committed {
+        if self.issuer.is_none() || is_initialized || !is_bootstrap_node || !is_voter {
             return;
         }
         let record = |member: &Member| MemberRecord {
@@ -238,9 +215,8 @@ impl MembershipTask {
             membership_state: MembershipState::Member,
         };
         let records = view.members().iter().map(record).collect();
-        if let Err(failure) =
-            propose_members_command(&self.control, MembersCommand::InitializeList { records }).await
-        {
+        let command = MembersCommand::InitializeList { records };
+        if let Err(failure) = propose_members_command(&self.control, command).await {
             tracing::debug!(%failure, "cannot initialize the member list yet");
             return;
         }

@@ -1,8 +1,6 @@
 //! Proposes changes to the member list.
 
-use raft_state::{
-    CertificateUpdate, ControlCommand, ControlOutcome, MemberRecord, MembersCommand, MembersOutcome,
-};
+use raft_state::{ControlCommand, ControlOutcome, MembersCommand, MembersOutcome};
 
 use crate::error::ProposeError;
 use crate::handle::Control;
@@ -12,24 +10,6 @@ use crate::protocol::transport::RpcFailure;
 const NO_QUORUM_ADVICE: &str = "Find the unreachable member with 'tandem show cluster' and start it, or remove it first if \
  it is permanently lost. If that leaves no quorum, run 'tandem request cluster force-quorum' \
  on the remaining node and retry";
-
-/// Commits `record` to the member list.
-pub(crate) async fn commit_member_record(
-    control: &Control,
-    record: MemberRecord,
-    certificate_update: CertificateUpdate,
-) -> Result<(), RpcFailure> {
-    let command = MembersCommand::SetMember {
-        record,
-        certificate_update,
-        now_unix_s: control.local.clock.unix_millis() / 1_000,
-    };
-    let outcome = propose_members_command(control, command).await?;
-    if outcome != MembersOutcome::MemberStored {
-        return Err(RpcFailure::Refused(outcome.to_string()));
-    }
-    Ok(())
-}
 
 /// Commits a change of the member list through the control group.
 pub(crate) async fn propose_members_command(

@@ -31,8 +31,8 @@ pub(crate) struct ClientFactory {
 impl ClientFactory {
     pub(super) fn client<G: Group>(&self, target: u64, traffic_class: TrafficClass) -> Client {
         let target_node = MemberId::from_u64(target).map(|member| member.node);
-        let is_for_witness =
-            target_node.is_none_or(|node| self.local.kind_of(node) == MemberKind::Witness);
+        let is_witness = |node| self.local.kind_of(node) == MemberKind::Witness;
+        let is_for_witness = target_node.is_none_or(is_witness);
         #[cfg(feature = "mutants")]
         let is_for_witness = is_for_witness
             && !crate::mutants::is_enabled(crate::mutants::Mutant::WitnessGetsPayload);
@@ -111,7 +111,6 @@ impl Client {
         }
     }
 
-    /// The client span of an RPC to the member.
     pub(super) fn rpc_span(&self, kind: Kind) -> tracing::Span {
         let peer = self.target_node.map(|node| self.local.name_of(node));
         let peer = peer.unwrap_or_default();
@@ -134,10 +133,8 @@ impl Client {
             trace: span.context(),
             ..self.request(kind, payload)
         };
-        let reply = self
-            .transport
-            .call(self.target_node()?, class, request, timeout)
-            .await?;
+        let to = self.target_node()?;
+        let reply = self.transport.call(to, class, request, timeout).await?;
         span.finish_ok();
         decode_reply(&reply)
     }

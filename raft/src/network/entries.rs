@@ -1,12 +1,12 @@
 //! Prepares entries for one member: delays and strips them for a witness, and decodes the replies.
 
 use futures::{Stream, StreamExt};
-use openraft::raft::{AppendEntriesRequest, AppendResult};
+use openraft::raft::AppendResult;
 use openraft::{EntryPayload, OptionalSend};
 use proto::raft::{Kind, Request};
 
 use super::client::Client;
-use crate::group::{Group, LogId, TypeConfig, log_position};
+use crate::group::{AppendRequest, Group, LogId, TypeConfig, log_position};
 use crate::peers::traces::{ClientSpan, last_commit_key};
 use crate::protocol::codec::decode_reply;
 use crate::protocol::entry_run;
@@ -17,15 +17,12 @@ use crate::store::encode;
 /// The number of heartbeat intervals for which entries to the witness wait for the other node's acknowledgement.
 const WITNESS_DELAY_HEARTBEATS: u32 = 3;
 
-type AppendRequestStream<G> =
-    futures::stream::BoxStream<'static, AppendEntriesRequest<TypeConfig<G>>>;
-
 /// Holds back each append request to a witness until the other node has acknowledged the request's entries; see
 /// `witness_order`.
 pub(super) fn delay_for_witness<G: Group>(
     client: Client,
-    input: impl Stream<Item = AppendEntriesRequest<TypeConfig<G>>> + OptionalSend + Unpin + 'static,
-) -> AppendRequestStream<G> {
+    input: impl Stream<Item = AppendRequest<G>> + OptionalSend + Unpin + 'static,
+) -> futures::stream::BoxStream<'static, AppendRequest<G>> {
     futures::stream::unfold((input, client), |(mut input, mut client)| async move {
         let request = input.next().await?;
         client.wait_for_witness_order(&request).await;
@@ -36,10 +33,7 @@ pub(super) fn delay_for_witness<G: Group>(
 
 impl Client {
     /// If the target is a witness, waits until all entries of `rpc` may be sent to it.
-    pub(super) async fn wait_for_witness_order<G: Group>(
-        &mut self,
-        rpc: &AppendEntriesRequest<TypeConfig<G>>,
-    ) {
+    pub(super) async fn wait_for_witness_order<G: Group>(&mut self, rpc: &AppendRequest<G>) {
         #[cfg(feature = "mutants")]
         if crate::mutants::is_enabled(crate::mutants::Mutant::WitnessReceivesFirst) {
             return;
@@ -50,9 +44,8 @@ impl Client {
             let rtt = self.local.timing.rtt;
             let timeout =
                 timing.heartbeat_interval.saturating_sub(rtt) * WITNESS_DELAY_HEARTBEATS + rtt;
-            self.witness_order
-                .wait_until_sendable(log_position::<G>(&last.log_id), timeout)
-                .await;
+            let at = log_position::<G>(&last.log_id);
+            self.witness_order.wait_until_sendable(at, timeout).await;
         }
     }
 
@@ -73,10 +66,7 @@ impl Client {
     }
 
     /// The span of `rpc`, if it replicates a traced commit.
-    pub(super) fn append_span<G: Group>(
-        &self,
-        rpc: &AppendEntriesRequest<TypeConfig<G>>,
-    ) -> ClientSpan {
+    pub(super) fn append_span<G: Group>(&self, rpc: &AppendRequest<G>) -> ClientSpan {
         let context = last_commit_key::<G>(rpc).and_then(|key| self.local.traces.get(key));
         ClientSpan(context.map(|it| it.create_child_span(|| self.rpc_span(Kind::Append))))
     }
@@ -84,17 +74,14 @@ impl Client {
     /// Encodes an append request for the target. Also returns the summary against which its reply is validated.
     pub(super) fn encode_append<G: Group>(
         &self,
-        mut rpc: AppendEntriesRequest<TypeConfig<G>>,
+        mut rpc: AppendRequest<G>,
     ) -> (SentAppend<G>, Request) {
         if self.is_for_witness {
             redact_entries::<G>(&mut rpc);
         }
         let sent = SentAppend::<G>::from_request(&rpc);
-        let run = if self.is_for_witness {
-            entry_run::encode_run_length::<G>(&rpc)
-        } else {
-            None
-        };
+        let encode_run = || entry_run::encode_run_length::<G>(&rpc);
+        let run = self.is_for_witness.then(encode_run).flatten();
         let form = if rpc.entries.is_empty() && self.local.quiet_mode.period(G::NAME).is_quiet {
             entry_run::FORM_QUIET
         } else {
@@ -124,7 +111,7 @@ impl Client {
 }
 
 /// Removes the command payloads from a request to a witness.
-pub(super) fn redact_entries<G: Group>(request: &mut AppendEntriesRequest<TypeConfig<G>>) {
+pub(super) fn redact_entries<G: Group>(request: &mut AppendRequest<G>) {
     for entry in &mut request.entries {
         if let EntryPayload::Normal(command) = &mut entry.payload {
             G::redact_for_witness(command);

@@ -24,20 +24,12 @@ pub(super) async fn open_append_stream(
     requests: stream::BoxStream<'static, Request>,
     timeout: Duration,
 ) -> Result<ReplyStream, RpcFailure> {
-    let streaming = client
-        .transport
-        .streaming()
-        .ok_or_else(|| RpcFailure::NotSent("this transport has no streams".to_owned()))?;
+    let no_streams = || RpcFailure::NotSent("this transport has no streams".to_owned());
+    let streaming = client.transport.streaming().ok_or_else(no_streams)?;
     let (requests, guard) = revocable_stream(requests);
-    let replies = streaming
-        .open_append_stream(
-            client.target_node()?,
-            client.traffic_class,
-            requests,
-            timeout,
-        )
-        .await?;
-    let replies = replies.map(move |reply| {
+    let (to, class) = (client.target_node()?, client.traffic_class);
+    let replies = streaming.open_append_stream(to, class, requests, timeout);
+    let replies = replies.await?.map(move |reply| {
         let _held_by_the_replies = &guard;
         reply
     });

@@ -7,10 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::{Stream, StreamExt};
-use openraft::raft::AppendEntriesRequest;
 
 use super::raft_network::{AppendResults, unreachable_error};
-use crate::group::{Group, LogId, TypeConfig};
+use crate::group::{AppendRequest, Group, LogId};
 use crate::protocol::transport::RpcFailure;
 
 /// A shared flag that is set when a replication stream has reached purged entries.
@@ -20,11 +19,8 @@ pub(super) struct LogGap(Arc<AtomicBool>);
 /// Passes the append requests of `input` through until two in a row have no entries after the same log ID, which means
 /// that the entries were purged. Also returns a flag that is set in that case.
 pub(super) fn detect_gap<G: Group>(
-    input: impl Stream<Item = AppendEntriesRequest<TypeConfig<G>>>,
-) -> (
-    impl Stream<Item = AppendEntriesRequest<TypeConfig<G>>>,
-    LogGap,
-) {
+    input: impl Stream<Item = AppendRequest<G>>,
+) -> (impl Stream<Item = AppendRequest<G>>, LogGap) {
     let gap = LogGap::default();
     let found = gap.clone();
     let mut last: Option<LogId<G>> = None;
@@ -40,13 +36,10 @@ pub(super) fn detect_gap<G: Group>(
 }
 
 /// The previous log ID of `request`, if the request has no entries although the commit index is higher.
-fn missing_entries_after<G: Group>(
-    request: &AppendEntriesRequest<TypeConfig<G>>,
-) -> Option<LogId<G>> {
+fn missing_entries_after<G: Group>(request: &AppendRequest<G>) -> Option<LogId<G>> {
     let is_behind = request.leader_commit > request.prev_log_id;
-    request
-        .prev_log_id
-        .filter(|_| request.entries.is_empty() && is_behind)
+    let has_gap = request.entries.is_empty() && is_behind;
+    request.prev_log_id.filter(|_| has_gap)
 }
 
 impl LogGap {
@@ -60,9 +53,8 @@ impl LogGap {
             let found = self.0.load(Ordering::Relaxed);
             found.then(|| Err(unreachable_error::<G>(&gone).into()))
         });
-        replies
-            .chain(end.filter_map(futures::future::ready))
-            .boxed()
+        let error = end.filter_map(futures::future::ready);
+        replies.chain(error).boxed()
     }
 }
 
@@ -75,7 +67,7 @@ mod tests {
     use super::*;
     use crate::group::{Entry, MemoryGroup};
 
-    type Request = AppendEntriesRequest<TypeConfig<MemoryGroup>>;
+    type Request = AppendRequest<MemoryGroup>;
 
     fn log_id_at(index: u64) -> LogId<MemoryGroup> {
         let leader_id = LeaderId {

@@ -34,7 +34,6 @@ use crate::protocol::validate_response::{SentAppend, validate_reply_vote};
 /// reconnect in a busy loop while the peer refuses connections.
 const RECONNECT_DELAY: Duration = Duration::from_millis(20);
 
-/// The openraft network factory of one Raft instance.
 pub(crate) struct Network<G: Group> {
     pub(crate) clients: ClientFactory,
     pub(crate) leadership: LeadershipWatcher<G>,
@@ -83,12 +82,11 @@ impl<G: Group> GroupClient<G> {
             TrafficClass::Urgent
         };
         let call = self.client.call(kind, class, request, option.soft_ttl());
-        with_timeout(option.hard_ttl(), call)
-            .await
-            .map_err(|failure| {
-                self.client.record_failure(&failure);
-                unreachable_error::<G>(&failure).into()
-            })
+        let reply = with_timeout(option.hard_ttl(), call).await;
+        reply.map_err(|failure| {
+            self.client.record_failure(&failure);
+            unreachable_error::<G>(&failure).into()
+        })
     }
 
     async fn request_vote(
@@ -134,7 +132,6 @@ fn record_append_failure<G: Group>(
     unreachable_error::<G>(failure).into()
 }
 
-/// The stream of results for a stream of append requests.
 pub(super) type AppendResults<'s, G> =
     BoxStream<'s, Result<AppendResult<TypeConfig<G>>, RPCError<TypeConfig<G>>>>;
 
@@ -154,10 +151,8 @@ impl<G: Group> GroupClient<G> {
         let exchange = HeartbeatStream::send(heartbeat_stream, client, request, option.soft_ttl());
         let exchange = with_timeout(option.hard_ttl(), exchange).await;
         let answered = exchange.and_then(|(heartbeat_stream, reply)| {
-            Ok((
-                heartbeat_stream,
-                client.process_append_reply(&sent, &reply)?,
-            ))
+            let result = client.process_append_reply(&sent, &reply)?;
+            Ok((heartbeat_stream, result))
         });
         if !matches!(answered, Ok((_, Ok(_)))) {
             // The member needs the next heartbeat before its election timeout.
@@ -202,9 +197,8 @@ impl<G: Group> GroupClient<G> {
                 span.finish_ok();
                 receiver.process_append_reply(&sent, &reply)
             };
-            reply
-                .and_then(read)
-                .map_err(|failure| record_append_failure::<G>(&receiver, &failure))
+            let result = reply.and_then(read);
+            result.map_err(|failure| record_append_failure::<G>(&receiver, &failure))
         });
         Ok(results.boxed())
     }
@@ -246,10 +240,8 @@ impl<G: Group> RaftNetworkV2<TypeConfig<G>> for GroupClient<G> {
     {
         let heartbeat = self.client.traffic_class == TrafficClass::Urgent;
         let streams = self.client.transport.streaming().is_some();
-        let ended = self
-            .leadership
-            .clone()
-            .wait_until_ended(self.client.header.target);
+        let target = self.client.header.target;
+        let ended = self.leadership.clone().wait_until_ended(target);
         match (streams, heartbeat) {
             (true, true) => Box::pin(self.send_heartbeat(input, option)),
             (true, false) => {

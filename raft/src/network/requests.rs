@@ -18,7 +18,7 @@ use crate::plan::MemberKind;
 use crate::protocol::transport::{RpcFailure, SharedTransport, TrafficClass};
 use crate::protocol::version;
 
-/// The interval between hello requests, and the timeout of each.
+/// The interval between hello requests, which poll another member's status, and the timeout of each.
 pub(crate) const HELLO_INTERVAL: Duration = Duration::from_millis(300);
 
 /// The leader's reply to a forwarded proposal.
@@ -47,10 +47,8 @@ pub(crate) enum GroupJoinReply {
     StaleIncarnation,
 }
 
-/// The outcome of a request to another member.
 #[derive(Debug)]
 pub(crate) enum RpcOutcome<T> {
-    /// The member replied.
     Replied(T),
     /// The request was not sent or was rejected, so it certainly had no effect.
     Refused,
@@ -69,7 +67,6 @@ impl<T> RpcOutcome<T> {
     }
 }
 
-/// Forwards `command` to the leader.
 pub(crate) async fn forward_proposal<G: Group>(
     clients: &ClientFactory,
     leader: MemberId,
@@ -98,9 +95,8 @@ pub(crate) async fn request_group_join<G: Group>(
         client.target_node = Some(node);
         requests.push(async move {
             let request = (member.to_u64(), node.0);
-            client
-                .call::<_, GroupJoinReply>(Kind::Join, TrafficClass::Urgent, &request, timeout)
-                .await
+            let reply = client.call(Kind::Join, TrafficClass::Urgent, &request, timeout);
+            reply.await
         });
     }
     // The leader's reply is decisive, so do not wait for the others.
@@ -139,11 +135,11 @@ pub(crate) async fn hello_all_members(
     send_hellos(local.other_members(), None, (local, peers), timeout).await
 }
 
-/// This member's earlier incarnations, as reported by other members.
+/// This member's earlier incarnations (process runs), as reported by other members.
 pub(crate) struct KnownIncarnations {
-    /// The newest incarnation of the local member that any other member has seen.
+    /// The newest incarnation (process run) of the local member that any other member has seen.
     pub(crate) newest: Option<Incarnation>,
-    /// The newest incarnation that voted or published sessions, according to the other nodes.
+    /// This member's newest incarnation (process run) that voted or published sessions, according to the other nodes.
     pub(crate) last_active: Option<Incarnation>,
     /// Whether no node with a running control group replied to the query for earlier incarnations.
     pub(crate) is_isolated: bool,
@@ -275,8 +271,6 @@ pub(crate) async fn send_step_down_request(
 ) -> Option<StepDownReply> {
     let mut client = clients.client::<ControlGroup>(0, TrafficClass::Urgent);
     client.target_node = Some(rival);
-    client
-        .call(Kind::Yield, TrafficClass::Urgent, request, HELLO_INTERVAL)
-        .await
-        .ok()
+    let reply = client.call(Kind::Yield, TrafficClass::Urgent, request, HELLO_INTERVAL);
+    reply.await.ok()
 }

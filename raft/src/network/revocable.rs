@@ -1,8 +1,7 @@
 //! Lends a request stream to the transport, and takes it back when the call ends.
 //!
-//! hyper polls a request body in its own task, which can outlive a cancelled call. An abandoned
-//! stream would keep reading the log and sending entries beside its successor, and its replies
-//! would be lost.
+//! hyper polls a request body in its own task, which can outlive a cancelled call. An abandoned stream would keep
+//! reading the log and sending entries beside its successor, and its replies would be lost.
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -32,9 +31,8 @@ pub(super) fn revocable_stream<T: 'static>(
     let lent = stream::poll_fn(move |context| {
         shared.reader_waker.register(context.waker());
         let mut input = shared.input.lock();
-        input
-            .as_mut()
-            .map_or(Poll::Ready(None), |input| input.poll_next_unpin(context))
+        let polled = input.as_mut().map(|input| input.poll_next_unpin(context));
+        polled.unwrap_or(Poll::Ready(None))
     });
     (lent.boxed(), guard)
 }

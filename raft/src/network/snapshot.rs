@@ -61,10 +61,8 @@ impl SnapshotTransfer {
             let data = state.encode()?;
             Ok::<_, raft_state::SnapshotError>((checksum::of_bytes(&data), data))
         });
-        let (content, data) = encoded
-            .await
-            .map_err(|error| internal(&error))?
-            .map_err(|error| internal(&error))?;
+        let encoded = encoded.await.map_err(|error| internal(&error))?;
+        let (content, data) = encoded.map_err(|error| internal(&error))?;
         let data = Bytes::from(data);
         let metadata = SnapshotChunk {
             header: Some(header),
@@ -123,22 +121,16 @@ impl SnapshotTransfer {
 
     /// Queries the number of bytes of this snapshot that the receiver already has.
     async fn query_offset(&self, client: &Client) -> Result<u64, RpcFailure> {
-        let query = client.transport.send_snapshot(
-            client.target_node()?,
-            self.offset_query(),
-            OFFSET_QUERY_TIMEOUT,
-        );
+        let (transport, to) = (&client.transport, client.target_node()?);
+        let query = transport.send_snapshot(to, self.offset_query(), OFFSET_QUERY_TIMEOUT);
         let position: u64 = match query.await {
             Ok(reply) => decode_reply(&reply)?,
             // An older build treats the query as an incomplete snapshot.
             Err(RpcFailure::Invalid(_)) => 0,
             Err(failure) => return Err(failure),
         };
-        Ok(if position > self.size_bytes() {
-            0
-        } else {
-            position
-        })
+        let is_valid = position <= self.size_bytes();
+        Ok(if is_valid { position } else { 0 })
     }
 }
 
@@ -158,10 +150,8 @@ pub(super) async fn send_snapshot<A: serde::de::DeserializeOwned>(
                 transfer.query_offset(client).await?
             };
             let chunks = transfer.chunks_from(position);
-            let sent = client
-                .transport
-                .send_snapshot(client.target_node()?, chunks, timeout)
-                .await;
+            let to = client.target_node()?;
+            let sent = client.transport.send_snapshot(to, chunks, timeout).await;
             Ok::<_, RpcFailure>((position, sent))
         };
         let failure = match sent.await {
@@ -174,10 +164,7 @@ pub(super) async fn send_snapshot<A: serde::de::DeserializeOwned>(
             }
             Err(failure) => failure,
         };
-        if matches!(
-            failure,
-            RpcFailure::Refused(_) | RpcFailure::Unauthenticated(_)
-        ) {
+        if let RpcFailure::Refused(_) | RpcFailure::Unauthenticated(_) = failure {
             return Err(failure);
         }
         failed_streams += 1;

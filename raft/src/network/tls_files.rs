@@ -1,14 +1,13 @@
 //! Checks a member's TLS files before use, and names the damaged one with a remedy.
 //!
-//! Otherwise a member with a corrupted certificate would start and be rejected by peers that cannot
-//! tell which file is wrong. So the signature is verified locally first. Validity dates are left to
-//! the peers.
+//! Otherwise a member with a corrupted certificate would start and be rejected by peers that cannot tell which file is
+//! wrong. So the signature is verified locally first. Validity dates are left to the peers.
 
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use identity::Certificate;
+use identity::{Certificate, root_store};
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
@@ -42,13 +41,11 @@ pub(crate) fn check_tls_files(files: &TlsFiles, member_name: &Name) -> Result<()
     })?;
     let roots = root_store(&authorities)
         .map_err(|error| damaged_file_error(&files.ca, &error.to_string(), authority()))?;
-    if is_signed_by(&chain, roots) {
+    if is_signed_by(&chain, Arc::new(roots)) {
         return Ok(());
     }
-    let reason = format!(
-        "its certificate is not signed by the CA in {}",
-        files.ca.display()
-    );
+    let ca = files.ca.display();
+    let reason = format!("its certificate is not signed by the CA in {ca}");
     Err(damaged_file_error(&files.cert, &reason, own()))
 }
 
@@ -75,14 +72,6 @@ fn damaged_file_error(path: &Path, reason: &str, remedy: String) -> StartError {
         reason: reason.to_owned(),
         next: remedy,
     }
-}
-
-fn root_store(authorities: &[Certificate]) -> Result<Arc<RootCertStore>, rustls::Error> {
-    let mut roots = RootCertStore::empty();
-    for authority in authorities {
-        roots.add(authority.der().clone())?;
-    }
-    Ok(Arc::new(roots))
 }
 
 /// Whether `chain` verifies against `roots`, regardless of the current date.

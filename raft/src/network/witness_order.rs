@@ -1,8 +1,7 @@
 //! Delays entries to the witness until a node has them safely.
 //!
-//! A witness stores log positions without payload, yet refuses to vote for a shorter log. If only
-//! the leader and the witness have an entry and the leader fails, no member can be elected. So the
-//! witness gets an entry:
+//! A witness stores log positions without payload, yet refuses to vote for a shorter log. If only the leader and the
+//! witness have an entry and the leader fails, no member can be elected. So the witness gets an entry:
 //!
 //! - after the other node has it, if that node is reachable and keeps up. A joining node counts
 //!   from the entry that makes it a voter, because it cannot lead before that;
@@ -123,11 +122,7 @@ impl WitnessSendGate {
         let (mut there, mut gone) = (self.progress.subscribe(), self.progress.subscribe());
         let synced = &mut self.local_sync_position;
         let voters = Arc::clone(&self.voters);
-        let stays = || {
-            voters
-                .get()
-                .is_none_or(|voters| (voters.local_remains_voter)())
-        };
+        let stays = || voters.get().is_none_or(|it| (it.local_remains_voter)());
         let alone = async {
             let away = gone.wait_for(|progress| progress.peer_matched.is_none());
             // The other node is unreachable or slow, so wait for the local disk instead.

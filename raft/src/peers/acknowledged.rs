@@ -8,8 +8,7 @@ use types::Instant;
 
 use crate::group::GroupName;
 
-/// The table size above which old acknowledgement times are evicted, since some must belong to earlier incarnations of
-/// a member.
+/// The table size above which old acknowledgement times are evicted: some then belong to restarted members' old IDs.
 const MAX_ENTRIES: usize = 16;
 /// The age at which an acknowledgement time is evicted once the table exceeds `MAX_ENTRIES`.
 const MAX_AGE: Duration = Duration::from_secs(2);
@@ -19,7 +18,6 @@ const MAX_AGE: Duration = Duration::from_secs(2);
 pub(crate) struct LastAckTimes(Mutex<BTreeMap<(GroupName, u64), Instant>>);
 
 impl LastAckTimes {
-    /// Records that `follower` acknowledged an append request.
     pub(crate) fn record(&self, follower: (GroupName, u64), now: Instant) {
         let mut times = self.0.lock();
         if times.len() > MAX_ENTRIES {
@@ -28,13 +26,7 @@ impl LastAckTimes {
         times.insert(follower, now);
     }
 
-    /// The time since the last acknowledgement of `follower`.
-    pub(crate) fn time_since_ack(
-        &self,
-        follower: (GroupName, u64),
-        now: Instant,
-    ) -> Option<Duration> {
-        let time = self.0.lock().get(&follower).copied()?;
-        Some(now.saturating_since(time))
+    pub(super) fn last_ack(&self, follower: (GroupName, u64)) -> Option<Instant> {
+        self.0.lock().get(&follower).copied()
     }
 }

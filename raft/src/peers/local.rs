@@ -61,9 +61,8 @@ pub(crate) struct LocalState {
     last_seen: Box<[AtomicU64; 256]>,
     /// The smoothed round-trip time of hello requests to each member, indexed by node ID, in nanoseconds.
     smoothed_rtt: Box<[AtomicU64; 256]>,
-    /// The status from each member's last hello reply.
     peer_status: Mutex<BTreeMap<NodeId, PeerStatus>>,
-    /// For each member, the incarnation that last sent this member a request to join the control group.
+    /// For each member, the incarnation (process run) that last asked this member to join the control group.
     join_requests: Mutex<BTreeMap<NodeId, Incarnation>>,
     /// For each other member, the newest incarnation that has voted or published sessions while this process ran.
     last_active_incarnations: Mutex<BTreeMap<NodeId, Incarnation>>,
@@ -73,7 +72,7 @@ pub(crate) struct LocalState {
     pub(crate) status_changes: watch::Sender<()>,
     pub(crate) quiet_mode: QuietModeTracker,
     pub(crate) rpc_handler: RpcHandler,
-    /// The incarnation that last used the local store; `None` for a new store.
+    /// The incarnation (process run) of this member that last used the local store; `None` for a new store.
     pub(crate) store_incarnation: Option<Incarnation>,
     /// Set if the store may have been restored from a backup, and no node could be reached to verify it at this start
     /// or earlier ones.
@@ -86,9 +85,8 @@ pub(crate) struct LocalState {
     /// The latest cluster generation for which this member has held data. It comes from a marker file that outlives the
     /// store.
     pub(crate) latest_cluster_generation: Mutex<Option<ClusterGeneration>>,
-    /// The number of this member's current cluster generation.
     cluster_generation: AtomicU64,
-    /// The cluster generations that this incarnation was a member of and has left, discarding its log.
+    /// The cluster generations (successive control group logs) that this process has left, discarding their entries.
     left_generations: Mutex<BTreeSet<ClusterGeneration>>,
     /// The member that last refused a control group vote because its log is newer, and the time of the refusal.
     vote_refused_by: Mutex<Option<(NodeId, Instant)>>,
@@ -96,7 +94,7 @@ pub(crate) struct LocalState {
     /// store.
     pub(crate) had_data: bool,
     outdated: watch::Sender<Option<OutdatedPart>>,
-    /// Whether the check of the store against the incarnations known to the other node is complete.
+    /// Whether the check for a store restored from a backup, which needs the other node's reply, is complete.
     rollback_checked: watch::Sender<bool>,
     /// Set once this member has been removed from the cluster.
     pub(crate) removal: watch::Sender<Option<RemovalNotice>>,
@@ -126,12 +124,9 @@ impl LocalState {
         };
         let mut members = plan.members.clone();
         members.sort_by_key(|member| member.id);
-        for pair in members.windows(2) {
-            if let [first, second] = pair
-                && first.id == second.id
-            {
-                return Err(StartError::DuplicateMember(first.id));
-            }
+        let mut pairs = members.iter().zip(members.iter().skip(1));
+        if let Some((twice, _)) = pairs.find(|(first, second)| first.id == second.id) {
+            return Err(StartError::DuplicateMember(twice.id));
         }
         let local = members.iter().find(|member| member.id == plan.local_id);
         let member = local.ok_or(StartError::NotAMember(plan.local_id))?.clone();
@@ -269,6 +264,12 @@ impl LocalState {
         }
     }
 
+    /// The time since `follower` (Raft group, Raft node ID) last acknowledged an append request.
+    pub(crate) fn time_since_ack(&self, follower: (GroupName, u64)) -> Option<Duration> {
+        let at = self.last_ack_times.last_ack(follower)?;
+        Some(self.clock.now().saturating_since(at))
+    }
+
     /// Whether a message from the other member `node` arrived within `UNREACHABLE_AFTER`.
     pub(crate) fn is_reachable(&self, node: NodeId) -> bool {
         self.last_seen_ago(node)
@@ -328,9 +329,7 @@ impl LocalState {
     /// The reason why `node` and this member currently reject each other, if they do.
     pub(crate) fn rejection_reason_of(&self, node: NodeId) -> Option<String> {
         let rejections = self.rejections.lock();
-        rejections
-            .current_reason(node, self.clock.now())
-            .map(str::to_owned)
+        Some(rejections.current_reason(node, self.clock.now())?.into())
     }
 
     /// Records that this member was removed from the cluster. Removal is permanent, so only the first report is kept.
@@ -342,7 +341,6 @@ impl LocalState {
         });
     }
 
-    /// Records that `incarnation` of `node` has requested to join the control group.
     pub(crate) fn record_join_request(&self, node: NodeId, incarnation: Incarnation) {
         self.join_requests.lock().insert(node, incarnation);
     }
@@ -378,9 +376,7 @@ impl LocalState {
     /// seconds.
     pub(crate) fn clock_skew_of(&self, node: NodeId) -> Duration {
         let status = self.peer_status.lock();
-        status
-            .get(&node)
-            .map_or(Duration::ZERO, |status| status.clock_skew)
+        status.get(&node).map_or(Duration::ZERO, |it| it.clock_skew)
     }
 
     /// Fails if a reachable member's wall clock differs from the local one by more than an hour. A certificate or token

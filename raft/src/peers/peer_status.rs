@@ -14,7 +14,6 @@ use crate::group::GroupName;
 /// generations is shorter.
 const GROUP_STOPPED_AFTER: Duration = Duration::from_secs(2);
 
-/// The status that a member last reported.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct PeerStatus {
     pub(crate) software: String,
@@ -30,10 +29,10 @@ pub(crate) struct PeerStatus {
     in_state_group: Participation,
 }
 
-/// A member's reported state in one group.
+/// Whether a member runs one Raft group, according to its last status report.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Participation {
-    /// This incarnation of the member runs the group.
+    /// The member runs the Raft group, under this incarnation (process run number).
     Running(Incarnation),
     /// The group has not been running on the member since this time.
     NotRunningSince(Instant),
@@ -67,6 +66,7 @@ impl PeerStatus {
         let fault = Some(&reply.trouble).filter(|text| !text.is_empty());
         let control = earlier.map(|status| status.in_control_group);
         let state = earlier.map(|status| status.in_state_group);
+        let joining = earlier.and_then(|status| status.join_progress);
         Self {
             clock_skew: Duration::from_secs(reply.unix_s.abs_diff(unix_s)),
             software: reply.software.clone(),
@@ -75,11 +75,7 @@ impl PeerStatus {
                 generation: reply.lost_generation,
                 full_id: ClusterGeneration::from_wire(reply.lost_lineage),
             },
-            join_progress: JoinProgress::update(
-                earlier.and_then(|status| status.join_progress),
-                reply,
-                now,
-            ),
+            join_progress: JoinProgress::update(joining, reply, now),
             in_control_group: Participation::update(reply.control_member, control, now),
             in_state_group: Participation::update(reply.state_member, state, now),
         }

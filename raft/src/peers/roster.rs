@@ -32,7 +32,7 @@ pub struct RosterView {
 }
 
 impl Roster {
-    /// Creates a roster from `seeds`, which are sorted by ID and were committed at the membership `version`.
+    /// Creates a roster from `seed_members`, which are sorted by ID and were committed at the membership `version`.
     pub(crate) fn new(seed_members: Vec<Member>, version: MembershipVersion) -> Self {
         Self {
             view: watch::Sender::new(RosterView {
@@ -126,8 +126,7 @@ impl RosterView {
 
     /// The kind of the member `node`. An unknown ID counts as a witness, which has the fewest rights.
     pub(crate) fn kind_of(&self, node: NodeId) -> MemberKind {
-        self.get(node)
-            .map_or(MemberKind::Witness, |member| member.kind)
+        self.get(node).map_or(MemberKind::Witness, |it| it.kind)
     }
 
     /// The member that may bootstrap the control group: the node with the lowest ID.
@@ -146,11 +145,10 @@ impl RosterView {
 
     /// Whether `certificate` is accepted for any member. Always `true` until a member list is committed.
     pub(crate) fn accepts_certificate(&self, certificate: CertificateRecord) -> bool {
-        let may_present =
-            |record: &MemberRecord| match self.certificate_status(record.id, certificate) {
-                CertificateStatus::NoMemberList | CertificateStatus::Known => true,
-                CertificateStatus::NotAMember | CertificateStatus::UnlistedCertificate => false,
-            };
+        let may_present = |record: &MemberRecord| {
+            let status = self.certificate_status(record.id, certificate);
+            status == CertificateStatus::Known
+        };
         self.committed_list.is_empty() || self.committed_list.iter().any(may_present)
     }
 
@@ -160,9 +158,8 @@ impl RosterView {
         node: NodeId,
         certificate: Fingerprint,
     ) -> Option<RemovalNotice> {
-        self.committed_list
-            .removal_for_certificate(node, certificate)
-            .map(RemovalNotice::from)
+        let list = &self.committed_list;
+        Some(list.removal_for_certificate(node, certificate)?.into())
     }
 
     /// Looks up the `certificate` of `node` in the committed list. A possible renewal that is not applied locally yet
@@ -172,14 +169,10 @@ impl RosterView {
         node: NodeId,
         certificate: CertificateRecord,
     ) -> CertificateStatus {
-        let status = self
-            .committed_list
-            .certificate_status(node, certificate.fingerprint);
-        let is_renewal = matches!(status, CertificateStatus::UnlistedCertificate)
-            && self
-                .committed_list
-                .may_be_unlisted_renewal(node, certificate);
-        if is_renewal {
+        let list = &self.committed_list;
+        let status = list.certificate_status(node, certificate.fingerprint);
+        let is_unlisted = status == CertificateStatus::UnlistedCertificate;
+        if is_unlisted && list.may_be_unlisted_renewal(node, certificate) {
             CertificateStatus::Known
         } else {
             status

@@ -52,8 +52,7 @@ impl RpcHandler {
             reply,
         });
         offered.map_err(|_| refused_failure("it has too many pending requests, or is stopping"))?;
-        answered
-            .await
-            .map_err(|_| broken_failure(UNHANDLED_RPC_MESSAGE))
+        let answer = answered.await;
+        answer.map_err(|_| broken_failure(UNHANDLED_RPC_MESSAGE))
     }
 }

@@ -54,7 +54,6 @@ impl RaftStats {
     }
 }
 
-/// The counters of both groups.
 #[derive(Debug, Default)]
 pub(crate) struct StatsByGroup {
     control: Mutex<RaftStats>,

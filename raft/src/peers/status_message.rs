@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use types::{Instant, NodeId};
 
-/// The latest status message of each member.
 #[derive(Debug, Default)]
 pub(crate) struct StatusMessages {
     local: Mutex<StatusMessage>,
@@ -22,7 +21,7 @@ pub(crate) struct StatusMessages {
     received: Mutex<BTreeMap<NodeId, (StatusMessage, Instant)>>,
 }
 
-/// A status message and its sequence number in the sender's incarnation; 0 means none.
+/// A node's status message for its peer. The sequence number restarts with the sender's process; 0 means none.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StatusMessage {
     pub(crate) sequence: u64,
@@ -65,8 +64,7 @@ impl StatusMessages {
 
     /// The sequence number of the last status message from `member`; 0 for none.
     pub(crate) fn last_sequence_from(&self, member: NodeId) -> u64 {
-        self.last_from(member)
-            .map_or(0, |(message, _)| message.sequence)
+        self.last_from(member).map_or(0, |(it, _)| it.sequence)
     }
 
     /// The last status message from `member`, and its arrival time.

@@ -5,14 +5,13 @@
 
 use std::collections::VecDeque;
 
-use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 use proto::raft::{Kind, Trace};
 use runtime::trace::{SPAN_TARGET, TraceContext};
 use tracing::Span;
 use tracing::field::Empty;
 
-use crate::group::{CommitKey, Group, TypeConfig, command_of};
+use crate::group::{AppendRequest, CommitKey, Group, command_of};
 
 const MAX_TRACED_COMMITS: usize = 64;
 /// The length of a W3C `traceparent`.
@@ -31,16 +30,13 @@ impl CommitTraces {
 
     pub(crate) fn get(&self, key: CommitKey) -> Option<TraceContext> {
         let all = self.0.lock();
-        all.iter()
-            .find(|(known, _)| *known == key)
-            .map(|(_, context)| context.clone())
+        let (_, context) = all.iter().find(|(known, _)| *known == key)?;
+        Some(context.clone())
     }
 }
 
 /// The tracing key of the last configuration commit among the entries of `rpc`.
-pub(crate) fn last_commit_key<G: Group>(
-    rpc: &AppendEntriesRequest<TypeConfig<G>>,
-) -> Option<CommitKey> {
+pub(crate) fn last_commit_key<G: Group>(rpc: &AppendRequest<G>) -> Option<CommitKey> {
     let mut commands = rpc.entries.iter().rev().filter_map(command_of::<G>);
     commands.find_map(G::commit_key)
 }

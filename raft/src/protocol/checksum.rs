@@ -1,13 +1,13 @@
 //! A checksum on every message, so that corrupted ones are rejected.
 //!
-//! The TCP checksum misses one in 65,000 corruptions by memory, drivers or middleboxes, and Raft
-//! would commit the corrupted entry. This checksum detects accidents; TLS protects against
-//! attackers.
+//! The TCP checksum misses one in 65,000 corruptions by memory, drivers or middleboxes, and Raft would commit the
+//! corrupted entry. This checksum detects accidents; TLS protects against attackers.
 
 use bytes::Bytes;
 use proto::raft::{Header, Reply, Request, SnapshotChunk};
 use raft_state::Checksum;
 
+use super::codec::require_header;
 use super::transport::RpcFailure;
 
 /// The checksum of a request: its header, kind, encoding and payload.
@@ -30,16 +30,12 @@ pub(crate) fn of_bytes(bytes: &[u8]) -> u64 {
     Checksum::of_bytes(0, bytes).0
 }
 
-/// Verifies the checksum of `request`.
 pub(crate) fn verify_request(request: &Request) -> Result<(), RpcFailure> {
-    let Some(header) = &request.header else {
-        return Err(RpcFailure::Invalid("no header".to_owned()));
-    };
+    let header = require_header(request.header.as_ref())?;
     let digest = of_request(header, (request.kind, request.form), &request.payload);
     verify_checksum(request.digest, digest)
 }
 
-/// Builds a reply with `payload` and its checksum.
 pub(crate) fn reply_with_checksum(payload: Bytes) -> Reply {
     Reply {
         digest: Some(of_bytes(&payload)),

@@ -1,13 +1,12 @@
 //! Decodes request payloads, and builds replies and failures.
 
-use openraft::raft::AppendEntriesRequest;
-use proto::raft::{Reply, Request as Message};
+use proto::raft::{Header, Reply, Request as Message};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::transport::RpcFailure;
 use super::{checksum, entry_run};
-use crate::group::{Group, TypeConfig};
+use crate::group::{AppendRequest, Group};
 use crate::store::{decode, encode};
 
 pub(crate) fn invalid_failure(reason: impl Into<String>) -> RpcFailure {
@@ -20,6 +19,10 @@ pub(crate) fn refused_failure(reason: impl Into<String>) -> RpcFailure {
 
 pub(crate) fn broken_failure<E: std::fmt::Display>(error: E) -> RpcFailure {
     RpcFailure::Broken(error.to_string())
+}
+
+pub(crate) fn require_header(header: Option<&Header>) -> Result<&Header, RpcFailure> {
+    header.ok_or_else(|| invalid_failure("no header"))
 }
 
 pub(crate) fn encode_reply<T: Serialize>(value: &T) -> Result<Reply, RpcFailure> {
@@ -37,9 +40,7 @@ pub(crate) fn decode_request<T: DeserializeOwned>(payload: &[u8]) -> Result<T, R
 }
 
 /// Decodes the append request in `message`, in plain or run-length encoding.
-pub(crate) fn decode_append<G: Group>(
-    message: &Message,
-) -> Result<AppendEntriesRequest<TypeConfig<G>>, RpcFailure> {
+pub(crate) fn decode_append<G: Group>(message: &Message) -> Result<AppendRequest<G>, RpcFailure> {
     match message.form {
         entry_run::FORM_PLAIN | entry_run::FORM_QUIET => decode_request(&message.payload),
         entry_run::FORM_RUN_LENGTH => entry_run::decode_run_length::<G>(&message.payload)

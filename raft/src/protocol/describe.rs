@@ -27,10 +27,8 @@ fn describe_append<G: Group>(message: &Request) -> Result<String, RpcFailure> {
         |at: Option<_>| at.map_or_else(|| "the beginning".to_owned(), |at| format!("{at}"));
     let count = request.entries.len();
     let after = format_id(request.prev_log_id);
-    let committed = format_id(request.leader_commit);
-    Ok(format!(
-        "{count} after {after}, committed up to {committed}"
-    ))
+    let commit = format_id(request.leader_commit);
+    Ok(format!("{count} after {after}, committed up to {commit}"))
 }
 
 /// Formats the reply to one append request on a stream: the matched log ID, or the error.

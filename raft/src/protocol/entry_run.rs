@@ -6,7 +6,7 @@ use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use openraft::raft::AppendEntriesRequest;
 
-use crate::group::{Entry, Group, LogId, TypeConfig, Vote, command_of};
+use crate::group::{AppendRequest, Entry, Group, LogId, Vote, command_of};
 use crate::store::{decode, encode};
 
 /// The `form` (payload encoding) of an append request in which every entry is encoded in full.
@@ -24,9 +24,7 @@ type RunLengthAppend<G> = (Vote<G>, Option<LogId<G>>, LogId<G>, u32, Option<LogI
 
 /// Run-length encodes `request`; `None` unless all its entries come from one leader and have had their payload removed
 /// for a witness.
-pub(crate) fn encode_run_length<G: Group>(
-    request: &AppendEntriesRequest<TypeConfig<G>>,
-) -> Option<Vec<u8>> {
+pub(crate) fn encode_run_length<G: Group>(request: &AppendRequest<G>) -> Option<Vec<u8>> {
     let last = request.entries.last()?.log_id();
     let alike = |entry: &Entry<G>| {
         let stripped = command_of::<G>(entry).is_some_and(G::is_redacted);
@@ -36,20 +34,12 @@ pub(crate) fn encode_run_length<G: Group>(
         return None;
     }
     let count = u32::try_from(request.entries.len()).ok()?;
-    let run: RunLengthAppend<G> = (
-        request.vote,
-        request.prev_log_id,
-        last,
-        count,
-        request.leader_commit,
-    );
+    let (vote, previous) = (request.vote, request.prev_log_id);
+    let run: RunLengthAppend<G> = (vote, previous, last, count, request.leader_commit);
     encode(&run).ok().filter(|_| count <= MAX_RUN_LENGTH)
 }
 
-/// Decodes a run-length encoded append request.
-pub(crate) fn decode_run_length<G: Group>(
-    bytes: &[u8],
-) -> io::Result<AppendEntriesRequest<TypeConfig<G>>> {
+pub(crate) fn decode_run_length<G: Group>(bytes: &[u8]) -> io::Result<AppendRequest<G>> {
     let wrong = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what.to_owned());
     let (vote, prev_log_id, last, count, leader_commit): RunLengthAppend<G> = decode(bytes)?;
     if count > MAX_RUN_LENGTH {
@@ -77,9 +67,7 @@ mod tests {
     use super::*;
     use crate::group::{ControlGroup, MemoryGroup};
 
-    fn redacted_append_request<G: Group>(
-        indexes: std::ops::Range<u64>,
-    ) -> AppendEntriesRequest<TypeConfig<G>> {
+    fn redacted_append_request<G: Group>(indexes: std::ops::Range<u64>) -> AppendRequest<G> {
         let leader_id = LeaderId {
             term: 7,
             node_id: 1 << 32 | 9,

@@ -10,7 +10,7 @@ use proto::raft::SnapshotChunk;
 use types::{Instant, MemberKind};
 
 use super::checksum;
-use super::codec::{broken_failure, decode_request, invalid_failure};
+use super::codec::{broken_failure, decode_request, invalid_failure, require_header};
 use super::transport::RpcFailure;
 use crate::group::{Group, GroupName, LogId, SnapshotMeta, Vote};
 
@@ -34,7 +34,7 @@ pub(crate) struct SnapshotHeader<G: Group> {
     pub(crate) start_offset: u64,
 }
 
-/// Identifies one snapshot.
+/// Identifies one incoming Raft snapshot, so that a broken transfer resumes only with the same content.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct SnapshotKey {
     generation: u64,
@@ -50,10 +50,7 @@ pub(crate) struct SnapshotKey {
 impl<G: Group> SnapshotHeader<G> {
     /// Decodes and validates the first message of a snapshot stream. `receiver` is the kind of the local member.
     pub(crate) fn read(first: &SnapshotChunk, receiver: MemberKind) -> Result<Self, RpcFailure> {
-        let header = first
-            .header
-            .as_ref()
-            .ok_or_else(|| invalid_failure("no header"))?;
+        let header = require_header(first.header.as_ref())?;
         checksum::verify_snapshot_metadata(first)?;
         let (vote, meta): (Vote<G>, SnapshotMeta<G>) = decode_request(&first.description)?;
         let total_bytes = first
@@ -101,7 +98,6 @@ pub(crate) struct SnapshotBuffers {
     state: Mutex<Option<PartialSnapshot>>,
 }
 
-/// The bytes received so far of one snapshot.
 #[derive(Debug)]
 pub(crate) struct PartialSnapshot {
     key: SnapshotKey,
@@ -120,9 +116,8 @@ impl SnapshotBuffers {
     /// Discards partial snapshots that have made no progress for `PARTIAL_SNAPSHOT_TTL`.
     pub(crate) fn discard_expired(&self, now: Instant) {
         for slot in [&self.control, &self.state] {
-            slot.lock().take_if(|partial| {
-                now.saturating_since(partial.last_progress_at) > PARTIAL_SNAPSHOT_TTL
-            });
+            slot.lock()
+                .take_if(|it| now.saturating_since(it.last_progress_at) > PARTIAL_SNAPSHOT_TTL);
         }
     }
 
@@ -199,10 +194,8 @@ impl SnapshotBuffers {
         PartialSnapshot::get_if_matching(&mut slot, key, key.total_bytes)
             .map_err(|_| invalid_failure("the snapshot is not complete"))?;
         let data = slot.take().map(|partial| partial.data).unwrap_or_default();
-        if key
-            .content_checksum
-            .is_some_and(|sum| sum != checksum::of_bytes(&data))
-        {
+        let is_wrong = |sum| sum != checksum::of_bytes(&data);
+        if key.content_checksum.is_some_and(is_wrong) {
             return Err(invalid_failure("the snapshot was damaged"));
         }
         Ok(data)

@@ -100,12 +100,8 @@ impl RpcValidator {
         request: &mut AppendEntriesRequest<TypeConfig<G>>,
     ) -> Result<(), InvalidRpc> {
         self.validate_vote::<G>(&request.vote, state.vote_ref(), true)?;
-        let log = LogIdChecker::<G> {
-            state,
-            // A deposed leader's entries may legitimately conflict; openraft replies with the higher vote.
-            is_current_leader: request.vote >= *state.vote_ref(),
-            leader: &request.vote,
-        };
+        let leader = &request.vote;
+        let log = LogIdChecker::<G> { state, leader };
         let mut before = request.prev_log_id;
         if let Some(previous) = &before {
             log.check(previous)?;
@@ -149,7 +145,6 @@ impl RpcValidator {
         }
     }
 
-    /// Validates a vote or pre-vote request.
     pub(crate) fn validate_vote_request<G: Group>(
         &self,
         state: &RaftState<TypeConfig<G>>,
@@ -176,13 +171,10 @@ impl RpcValidator {
         let Some(last) = &meta.last_log_id else {
             return Err(InvalidRpc::EntriesOutOfOrder);
         };
-        let log = LogIdChecker::<G> {
-            state,
-            is_current_leader: *vote >= *state.vote_ref(),
-            leader: vote,
-        };
+        let leader = vote;
+        let log = LogIdChecker::<G> { state, leader };
         log.check(last)?;
-        if let (Some(committed), true) = (state.local_committed(), log.is_current_leader)
+        if let (Some(committed), true) = (state.local_committed(), log.is_current_leader())
             && last > committed
             && last.index <= committed.index
         {
@@ -235,11 +227,14 @@ impl RpcValidator {
 struct LogIdChecker<'a, G: Group> {
     state: &'a RaftState<TypeConfig<G>>,
     leader: &'a Vote<G>,
-    /// Whether the leader's vote is at least as high as the local vote.
-    is_current_leader: bool,
 }
 
 impl<G: Group> LogIdChecker<'_, G> {
+    /// Whether the sender still leads. A deposed leader's entries may conflict; openraft replies with the higher vote.
+    fn is_current_leader(&self) -> bool {
+        *self.leader >= *self.state.vote_ref()
+    }
+
     /// Checks that `at` can be in the leader's log: it is in range, not from a later leader, and consistent with the
     /// committed entries.
     fn check(&self, at: &LogId<G>) -> Result<(), InvalidRpc> {
@@ -248,9 +243,8 @@ impl<G: Group> LogIdChecker<'_, G> {
             return Err(InvalidRpc::LogIdFromLaterLeader);
         }
         let committed = self.state.local_committed();
-        let Some(committed) =
-            committed.filter(|committed| self.is_current_leader && at.index <= committed.index)
-        else {
+        let committed = committed.filter(|it| self.is_current_leader() && at.index <= it.index);
+        let Some(committed) = committed else {
             return Ok(());
         };
         let same = match self.state.log_ids.get(at.index) {

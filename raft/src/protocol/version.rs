@@ -2,10 +2,12 @@
 
 use types::ClusterVersion;
 
+use super::transport::RpcFailure;
+
 /// The software version of this build.
 pub(crate) const SOFTWARE_VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The newest cluster version of this build, which every message advertises.
+/// The newest cluster version (level of the wire and storage formats) of this build, which every message advertises.
 pub const PROTOCOL_VERSION: u32 = ClusterVersion::NEWEST.0;
 
 /// A member's build does not support the cluster version.
@@ -16,6 +18,12 @@ pub const PROTOCOL_VERSION: u32 = ClusterVersion::NEWEST.0;
 pub(crate) struct ProtocolTooOld {
     found: u32,
     required: ClusterVersion,
+}
+
+impl From<ProtocolTooOld> for RpcFailure {
+    fn from(old: ProtocolTooOld) -> Self {
+        Self::Refused(old.to_string())
+    }
 }
 
 /// Checks that a member whose newest version is `protocol` supports `required`.

@@ -1,5 +1,4 @@
-//! Bootstraps the control group or joins the existing one, and reports what the member is waiting
-//! for.
+//! Bootstraps the control group or joins the existing one, and reports what the member is waiting for.
 
 use std::time::Duration;
 
@@ -123,10 +122,9 @@ pub(crate) fn describe_join_wait(local: &LocalState, replies: &[HelloReply]) -> 
 async fn set_initial_version(control: &Proposer<ControlGroup>, replies: &[HelloReply]) {
     let newest = replies.iter().map(|reply| ClusterVersion(reply.protocol));
     let version = newest.fold(ClusterVersion::NEWEST, Ord::min);
+    let command = ControlCommand::RaiseClusterVersion(version);
     if version > ClusterVersion::default()
-        && let Err(error) = control
-            .propose(&ControlCommand::RaiseClusterVersion(version))
-            .await
+        && let Err(error) = control.propose(&command).await
     {
         tracing::warn!(%error, "cannot set the cluster version; run 'tandem cluster upgrade finalize'");
     }

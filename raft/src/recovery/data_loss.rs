@@ -20,7 +20,7 @@ enum RestoreSource {
     Unreachable(Vec<NodeId>),
     /// No node has the data to restore the local store. A witness records only that a cluster existed.
     NoSource,
-    /// No other node has the latest data, but this node has quarantined data of a superseded cluster generation.
+    /// No other node has the latest data, but this node has kept the data of a control group log that it gave up.
     LocalQuarantine,
     /// The other nodes hold only this cluster generation, which lacks commits that this node made after forcing quorum.
     EarlierGeneration(ClusterGeneration),
@@ -30,10 +30,7 @@ enum RestoreSource {
 }
 
 fn restore_source(local: &LocalState, replies: &[HelloReply]) -> RestoreSource {
-    let of = |node: NodeId| {
-        let mut replies = replies.iter();
-        replies.find(|reply| reply.node == u32::from(node.0))
-    };
+    let of = |node: NodeId| replies.iter().find(|reply| reply.node == u32::from(node.0));
     let cluster_existed = local.had_data || replies.iter().any(|reply| reply.control_formed);
     let holds = |node| of(node).filter(|reply| reply.control_formed);
     if !cluster_existed {
@@ -53,10 +50,7 @@ fn restore_source(local: &LocalState, replies: &[HelloReply]) -> RestoreSource {
             RestoreSource::Leaderless
         };
     }
-    let silent: Vec<_> = local
-        .other_nodes()
-        .filter(|node| of(*node).is_none())
-        .collect();
+    let silent: Vec<_> = local.other_nodes().filter(|id| of(*id).is_none()).collect();
     if silent.is_empty() {
         RestoreSource::NoSource
     } else {

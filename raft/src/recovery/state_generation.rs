@@ -1,9 +1,8 @@
 //! Supervises the generations of the state group.
 //!
-//! The group is in memory and cannot continue once a majority has restarted. One node then
-//! bootstraps a new generation and the others join. The control group commits which generation is
-//! current, and messages for any other are rejected. Members republish their old state, which is
-//! safe because changes merge by rank.
+//! The group is in memory and cannot continue once a majority has restarted. One node then bootstraps a new generation
+//! and the others join. The control group commits which generation is current, and messages for any other are rejected.
+//! Members republish their old state, which is safe because changes merge by rank.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -32,18 +31,18 @@ use due::{apply_leader_health, is_new_generation_due};
 /// How often the state group's health is checked, except while the Raft groups are idle.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Keeps this member in the state generation that the control group has committed, and starts a new one when needed.
+/// Keeps this member in the state group's current Raft log (generation), and starts a new one if quorum stays lost.
 pub(crate) struct StateGroupSupervisor {
     pub(crate) control: Proposer<ControlGroup>,
     pub(crate) state: Proposer<MemoryGroup>,
     pub(crate) committed: watch::Receiver<ControlState>,
     pub(crate) change_hub: Arc<ChangeHub>,
     pub(crate) pending_changes: Arc<PendingChanges>,
-    /// The number of generations started because of a stalled join, since the other node was last a voter.
+    /// How often the state group was restarted because the other node's join stalled, since that node was last a voter.
     pub(crate) stall_recoveries: u32,
 }
 
-/// The reason why this member left a state generation.
+/// The reason why this member ended its instance of the in-memory state group.
 enum GenerationEnd {
     /// The control group committed another state generation.
     Superseded,
@@ -100,25 +99,25 @@ impl StateGroupSupervisor {
 
     async fn run_generation(
         &mut self,
-        state_generation: StateGeneration,
+        current: StateGeneration,
         carried: &mut ClusterState,
     ) -> GenerationEnd {
-        let (running, log) = match self.start_instance(state_generation).await {
-            Ok(started) => started,
+        let running = match self.start_instance(current).await {
+            Ok(running) => running,
             Err(reason) => return GenerationEnd::Failed(reason),
         };
         self.pending_changes
             .set_expected_backlog(carried.session_count());
         self.state.slot.set_instance(Some(running.clone()));
-        if self.is_bootstrap_node(state_generation) {
+        if self.is_bootstrap_node(current) {
             let founding = bootstrap_group(&running).await;
-            let generation = state_generation.generation;
+            let generation = current.generation;
             tracing::info!(generation, founding, "state group bootstrapped");
         }
         let mut has_republished = false;
         let mut unhealthy_since = self.now();
         let end = loop {
-            if self.committed.get_and_update().state_generation() != Some(state_generation) {
+            if self.committed.get_and_update().state_generation() != Some(current) {
                 break GenerationEnd::Superseded;
             }
             if !running.is_voter() {
@@ -127,7 +126,7 @@ impl StateGroupSupervisor {
                 has_republished = true;
                 self.republish(carried);
             }
-            self.recover_stalled_join(state_generation, &running).await;
+            self.recover_stalled_join(current, &running).await;
             let local = &self.state.local;
             let is_healthy = self.state_health() == Health::Ok && self.removed_leader().is_none();
             // A member that is being removed may see a leader that has no quorum without it.
@@ -139,12 +138,8 @@ impl StateGroupSupervisor {
                 unhealthy_since = self.now();
             } else {
                 let unhealthy_for = self.now() - unhealthy_since;
-                self.propose_generation_if_due(
-                    Some(state_generation),
-                    has_republished,
-                    unhealthy_for,
-                )
-                .await;
+                self.propose_generation_if_due(Some(current), has_republished, unhealthy_for)
+                    .await;
             }
             // Cancel safe: both only wait.
             tokio::select! {
@@ -159,7 +154,7 @@ impl StateGroupSupervisor {
         }
         self.record_voters(&running);
         self.state.slot.set_instance(None);
-        self.carry_over_state(&log, carried);
+        self.carry_over_state(&running.log, carried);
         if running.raft.shutdown().await.is_err() {
             tracing::warn!("the previous state group generation did not shut down cleanly");
         }
@@ -196,7 +191,7 @@ impl StateGroupSupervisor {
             .await;
     }
 
-    /// Whether this incarnation of this node must bootstrap `state_generation`.
+    /// Whether this process must initialize the state group's new Raft log, `state_generation`.
     fn is_bootstrap_node(&self, state_generation: StateGeneration) -> bool {
         let local = &self.state.local;
         #[cfg(feature = "mutants")]
@@ -267,7 +262,7 @@ impl StateGroupSupervisor {
     async fn start_instance(
         &self,
         state_generation: StateGeneration,
-    ) -> Result<(RaftInstance<MemoryGroup>, LogStore<MemoryGroup>), String> {
+    ) -> Result<RaftInstance<MemoryGroup>, String> {
         let local = &self.state.local;
         let id = MemberId {
             node: local.member.id,
@@ -285,23 +280,19 @@ impl StateGroupSupervisor {
         let applied = Arc::clone(self.change_hub.applied_state());
         let machine =
             StateMachine::new(None, applied, observer, Journal::Discard).with_probe(probe);
-        let log = LogStore::in_memory();
-        let running = RaftInstance::start(clients, machine, log.clone(), false).await?;
-        Ok((running, log))
+        RaftInstance::start(clients, machine, LogStore::in_memory(), false).await
     }
 
     /// Queues for replication the sessions and neighbours in `carried`, the state from earlier generations, that the
     /// current generation lacks.
     fn republish(&self, carried: &mut ClusterState) {
         let known = std::mem::take(carried);
-        let missing = self
-            .change_hub
-            .with_state(|state| known.sessions_missing_in(state).collect::<Vec<_>>());
+        let hub = &self.change_hub;
+        let missing = hub.with_state(|state| known.sessions_missing_in(state).collect::<Vec<_>>());
         #[cfg(feature = "mutants")]
         let missing = apply_mutants(missing, self.state.local.member.id);
-        let neighbors = self
-            .change_hub
-            .with_state(|state| known.neighbors_missing_in(state).collect::<Vec<_>>());
+        let neighbors =
+            hub.with_state(|state| known.neighbors_missing_in(state).collect::<Vec<_>>());
         if !missing.is_empty() || !neighbors.is_empty() {
             self.pending_changes.record_republish();
             tracing::info!(

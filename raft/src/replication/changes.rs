@@ -1,8 +1,7 @@
 //! Delivers committed state group changes to the local consumer.
 //!
-//! The consumer programs the standby's tables and must never block Raft, so the queue is bounded. A
-//! consumer that falls behind gets the full state instead, which is cheap to clone and idempotent
-//! to apply.
+//! The consumer programs the standby's tables and must never block Raft, so the queue is bounded. A consumer that falls
+//! behind gets the full state instead, which is cheap to clone and idempotent to apply.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -78,12 +77,8 @@ struct AppliedBatch {
 
 impl AppliedBatch {
     fn unpack(self, local_id: NodeId, names: &mut NameInterner) -> CommittedUpdate {
-        let Self {
-            batch,
-            stale_indexes,
-            applied_at,
-        } = self;
-        let is_stale = |index: u32| stale_indexes.binary_search(&index).is_ok();
+        let batch = self.batch;
+        let is_stale = |index: u32| self.stale_indexes.binary_search(&index).is_ok();
         let changes = (0..).zip(batch.sessions.iter());
         CommittedUpdate::Batch {
             proposer: batch.proposer,
@@ -93,7 +88,7 @@ impl AppliedBatch {
                 .filter_map(|(_, change)| change.unpack(names))
                 .collect(),
             neighbors: batch.neighbors.clone(),
-            applied_at,
+            applied_at: self.applied_at,
         }
     }
 }
@@ -120,10 +115,7 @@ impl ChangeStream {
             if self.lag.is_behind.load(Ordering::Acquire) {
                 return None;
             }
-            let mut waiting = Vec::new();
-            while let Ok(batch) = self.queue.try_recv() {
-                waiting.push(batch);
-            }
+            let waiting: Vec<_> = std::iter::from_fn(|| self.queue.try_recv().ok()).collect();
             Some((waiting, query(state, index)))
         })?;
         let unpack = |batch: AppliedBatch| batch.unpack(self.local_id, &mut self.names);
@@ -194,7 +186,6 @@ impl ChangeHub {
         &self.applied
     }
 
-    /// Runs `query` on the applied state, under its lock.
     pub(crate) fn with_state<T>(&self, query: impl FnOnce(&ClusterState) -> T) -> T {
         self.applied.with_state(query)
     }

@@ -1,7 +1,6 @@
 //! The state checksum after each recent log entry.
 //!
-//! Two busy nodes are rarely at the same index, so each compares the peer's checksum with its own
-//! at the peer's index.
+//! Two busy nodes are rarely at the same index, so each compares the peer's checksum with its own at the peer's index.
 
 use std::collections::VecDeque;
 
@@ -25,10 +24,7 @@ impl ChecksumHistory {
 
     /// The checksum after the entry at `index`; `None` if it was evicted or never recorded.
     pub(crate) fn checksum_at(&self, index: u64) -> Option<Checksum> {
-        let position = self
-            .0
-            .binary_search_by_key(&index, |(index, _)| *index)
-            .ok()?;
+        let position = self.0.binary_search_by_key(&index, |(at, _)| *at).ok()?;
         self.0.get(position).map(|(_, checksum)| *checksum)
     }
 }

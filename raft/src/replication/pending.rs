@@ -49,7 +49,7 @@ struct ChangeQueue {
     /// an older republished record from reviving the session.
     tombstones: HashMap<SessionId, (Epoch, u32), RandomState>,
     refused_count: u64,
-    /// The number of state generations to which earlier state was republished.
+    /// How often earlier state was replicated again because the state group restarted with an empty log.
     republish_count: u64,
 }
 

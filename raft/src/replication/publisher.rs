@@ -1,9 +1,8 @@
-//! The task that proposes local changes, one batch at a time, and retries each until it gets a
-//! reply.
+//! The task that proposes local changes, one batch at a time, and retries each until it gets a reply.
 //!
 //! A reply means committed, not applied locally. A leader that commits with only the witness may
 //! fail before it replicates the batch back, and the next generation then lacks it. So a batch
-//! stays [`UnappliedBatches`] until it is applied here, and is proposed again in the next generation.
+//! stays in [`UnappliedBatches`] until it is applied here, and is proposed again in the next generation.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -139,9 +138,7 @@ impl BatchPublisher {
         // The remaining batches belong to the current generation, as does the state. Across generations, a higher
         // sequence number would not prove that a lower one was applied.
         let local_id = self.proposer.local.member.id;
-        let applied = self
-            .change_hub
-            .with_state(|state| state.last_batch(local_id));
+        let applied = self.change_hub.with_state(|it| it.last_batch(local_id));
         unapplied.drop_applied(applied);
     }
 
@@ -152,8 +149,7 @@ impl BatchPublisher {
     }
 }
 
-/// Committed batches not yet applied here, in order, each with the generation of its first
-/// proposal.
+/// Committed batches not yet applied here, in order, each with the generation of its first proposal.
 #[derive(Debug, Default)]
 struct UnappliedBatches(VecDeque<(Option<u64>, Arc<Batch>)>);
 

@@ -18,12 +18,8 @@ pub(super) fn encode_members_for(local: &LocalState, requester: &Member) -> Vec<
         return Vec::new();
     }
     let MembershipVersion { generation, index } = view.version();
-    encode(&(
-        generation,
-        index,
-        view.committed_list().redacted_for_witness(),
-    ))
-    .unwrap_or_default()
+    let list = view.committed_list().redacted_for_witness();
+    encode(&(generation, index, list)).unwrap_or_default()
 }
 
 /// On a witness in `cluster_generation`, adopts the member list in the hello `reply` if it is newer and has an unknown

@@ -5,9 +5,8 @@
 //!                                └─► [new vote: deliver the vote, validate again] ─► openraft
 //! ```
 //!
-//! Validation and delivery are separate calls to openraft. Validation depends on the vote and the
-//! committed log, and both advance, so a valid message could conflict on delivery. Two rules
-//! prevent that:
+//! Validation and delivery are separate calls to openraft. Validation depends on the vote and the committed log, and
+//! both advance, so a valid message could conflict on delivery. Two rules prevent that:
 //!
 //! - Leader messages are validated and delivered one at a time, and openraft processes them in
 //!   order. Each validation sees the effect of all earlier messages.
@@ -77,11 +76,9 @@ impl DispatchLocks {
             if let Some(vote_delivery) = vote_delivery {
                 vote_delivery.await;
             }
+            let reply = pending_reply.await.map_err(broken_failure)?;
             // The wire format has no field for a conflict hint.
-            Ok(pending_reply
-                .await
-                .map_err(broken_failure)?
-                .map_err(Into::into))
+            Ok(reply.map_err(Into::into))
         }
         .boxed())
     }

@@ -12,8 +12,8 @@ use proto::raft::{Header, Kind, Reply, Request as Message, SnapshotChunk};
 use raft_state::Versioned;
 use tracing::{Instrument as _, Span};
 
+use super::Server;
 use super::dispatch::{PendingAppendReply, validate_against_state};
-use super::{Server, require_header};
 use crate::consensus::instance::RaftInstance;
 use crate::consensus::propose::leader::propose_locally;
 use crate::consensus::slot::InstanceSlot;
@@ -25,6 +25,7 @@ use crate::peers::traces;
 use crate::protocol::checksum;
 use crate::protocol::codec::{
     broken_failure, decode_append, decode_request, encode_reply, invalid_failure, refused_failure,
+    require_header,
 };
 use crate::protocol::entry_run::FORM_QUIET;
 use crate::protocol::messages::{AppendReply, VoteRequest};
@@ -47,16 +48,15 @@ fn take_until_inclusive<T>(
 }
 
 impl Server {
-    pub(super) async fn handle_traced_call<G: Group>(
+    pub(super) async fn traced_call<G: Group>(
         &self,
         slot: &InstanceSlot<G>,
         message: &Message,
         source: MemberId,
     ) -> Result<Reply, RpcFailure> {
         let span = self.server_span::<G>(message, source);
-        self.handle_call(slot, message, source)
-            .instrument(span)
-            .await
+        let call = self.handle_call(slot, message, source);
+        call.instrument(span).await
     }
 
     /// The server span of `message`, if its sender traces it.
@@ -86,9 +86,8 @@ impl Server {
         match message.kind() {
             Kind::Append => {
                 let entries = decode_append::<G>(message)?;
-                let pending_reply = self
-                    .dispatch_append(slot, &running, validator, entries)
-                    .await?;
+                let dispatch = self.dispatch_append(slot, &running, validator, entries);
+                let pending_reply = dispatch.await?;
                 let response = AppendReply::from_result::<G>(&pending_reply.await?);
                 // A message from a deposed leader does not count as leader contact.
                 if !matches!(response, AppendReply::HigherVote(_)) {
@@ -115,7 +114,7 @@ impl Server {
                 let command = G::Command::decode(&command)
                     .map_err(|error| invalid_failure(error.to_string()))?;
                 validator.validate_proposal::<G>(&command)?;
-                encode_reply(&propose_locally(&self.local, &running, command).await)
+                encode_reply(&propose_locally(&running, command).await)
             }
             Kind::Join | Kind::Yield | Kind::Unspecified => {
                 Err(invalid_failure("unknown request type"))
@@ -171,7 +170,7 @@ impl Server {
             self.local
                 .record_join_request(source.node, source.incarnation);
         }
-        encode_reply(&voters::admit_as_voter(&self.local, slot, &running, source).await)
+        encode_reply(&voters::admit_as_voter(slot, &running, source).await)
     }
 
     /// Passes a stream of append requests to the group's instance. They are pipelined, and answered in order.
@@ -225,9 +224,8 @@ impl Server {
         let span = self.server_span::<G>(message, source);
         let is_quiet = message.form == FORM_QUIET && self.local.allows_quiet_mode();
         let vote = entries.vote;
-        let pending_reply = self
-            .dispatch_append(slot, &running, self.validator_for(source), entries)
-            .await?;
+        let dispatch = self.dispatch_append(slot, &running, self.validator_for(source), entries);
+        let pending_reply = dispatch.await?;
         if running.is_current_leader_vote(&vote) {
             if is_quiet {
                 self.local.quiet_mode.extend(G::NAME);
@@ -252,10 +250,8 @@ impl Server {
         entries: AppendEntriesRequest<TypeConfig<G>>,
     ) -> Result<PendingAppendReply<G>, RpcFailure> {
         let (vote, committed) = (entries.vote, entries.leader_commit);
-        let pending_reply = self
-            .dispatch_locks
-            .dispatch_append(running, validator, entries)
-            .await?;
+        let locks = &self.dispatch_locks;
+        let pending_reply = locks.dispatch_append(running, validator, entries).await?;
         if let Some(committed) = committed.filter(|_| running.is_current_leader_vote(&vote)) {
             slot.record_leader_commit(running, &committed, self.local.clock.now());
         }
@@ -271,12 +267,8 @@ impl Server {
     ) -> Result<Reply, RpcFailure> {
         let header = require_header(first.header.as_ref())?;
         let running = Self::addressed_instance(slot, header)?;
-        let SnapshotHeader {
-            vote,
-            meta,
-            key,
-            start_offset,
-        } = SnapshotHeader::<G>::read(&first, self.local.member.kind)?;
+        let header = SnapshotHeader::<G>::read(&first, self.local.member.kind)?;
+        let (vote, meta, key) = (header.vote, header.meta, header.key);
         let validator = self.validator_for(source);
         let validated = validate_against_state(
             &running,
@@ -299,7 +291,7 @@ impl Server {
             // The sender is no longer the leader, so none of its snapshot is stored.
             return encode_reply(&SnapshotResponse::<TypeConfig<G>> { vote });
         }
-        buffers.start_stream(G::NAME, &key, start_offset, now())?;
+        buffers.start_stream(G::NAME, &key, header.start_offset, now())?;
         while let Some(chunk) = rest.next().await {
             buffers.append_chunk(G::NAME, &key, &chunk?, now())?;
         }
@@ -312,10 +304,9 @@ impl Server {
             meta,
             snapshot: state.map_err(|error| invalid_failure(error.to_string()))?,
         };
-        let response = self
-            .dispatch_locks
-            .dispatch_snapshot(&running, (validator, vote), snapshot)
-            .await?;
+        let locks = &self.dispatch_locks;
+        let dispatch = locks.dispatch_snapshot(&running, (validator, vote), snapshot);
+        let response = dispatch.await?;
         slot.record_leader_contact(now());
         encode_reply(&response)
     }

@@ -32,13 +32,8 @@ pub(crate) async fn poll_members(
         let peer_lost = local.quiet_mode.next_peer_loss();
         // Quiet members are polled together, so that their `last_seen_ago` values stay comparable.
         let is_idle = local.quiet_mode.is_idle();
-        let due = |node: &NodeId| {
-            is_idle
-                || known
-                    .get(node)
-                    .is_none_or(|known| now >= known.next_poll_at)
-        };
-        let due: BTreeSet<_> = local.other_members().filter(due).collect();
+        let is_due = |id: &NodeId| is_idle || known.get(id).is_none_or(|it| now >= it.next_poll_at);
+        let due: BTreeSet<_> = local.other_members().filter(is_due).collect();
         let message = local.status_messages.take_unsent().filter(|_| is_idle);
         let members = due.iter().copied();
         let replies = send_hellos(members, message.as_ref(), (local, &peers), HELLO_INTERVAL).await;
@@ -85,7 +80,6 @@ async fn wait_for_next_poll(local: &LocalState) {
 #[derive(Clone)]
 struct PolledMember {
     reply: HelloReply,
-    /// The time at which the next hello request is due.
     next_poll_at: Instant,
 }
 

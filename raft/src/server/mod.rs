@@ -37,7 +37,7 @@ use crate::peers::local::LocalState;
 use crate::peers::removal::RemovalNotice;
 use crate::peers::status_message::StatusMessage;
 use crate::plan::{Member, MemberKind};
-use crate::protocol::codec::{invalid_failure, refused_failure};
+use crate::protocol::codec::{invalid_failure, refused_failure, require_header};
 use crate::protocol::transport::{ReplyStream, RpcFailure};
 use crate::protocol::validate_request::RpcValidator;
 use crate::protocol::{checksum, codec, version};
@@ -56,7 +56,6 @@ pub struct Server {
     pub(crate) step_down_offers: mpsc::Sender<StepDownOffer>,
     pub(crate) dispatch_locks: Arc<DispatchLocks>,
     pub(crate) change_hub: Arc<ChangeHub>,
-    /// The health of the control group's store.
     pub(crate) storage_health: watch::Receiver<StorageHealth>,
 }
 
@@ -97,14 +96,8 @@ impl Server {
             GroupName::Control if message.kind() == Kind::Yield => {
                 self.handle_step_down_offer(&message, source).await
             }
-            GroupName::Control => {
-                self.handle_traced_call(&*self.control, &message, source)
-                    .await
-            }
-            GroupName::State => {
-                self.handle_traced_call(&*self.state, &message, source)
-                    .await
-            }
+            GroupName::Control => self.traced_call(&*self.control, &message, source).await,
+            GroupName::State => self.traced_call(&*self.state, &message, source).await,
         }
     }
 
@@ -137,11 +130,9 @@ impl Server {
             ));
         }
         let (reply, reply_receiver) = oneshot::channel();
-        let yield_request = StepDownOffer { request, reply };
+        let offer = StepDownOffer { request, reply };
         let busy = |_| refused_failure("another yield request is in progress");
-        self.step_down_offers
-            .try_send(yield_request)
-            .map_err(busy)?;
+        self.step_down_offers.try_send(offer).map_err(busy)?;
         codec::encode_reply(&await_step_down_reply(reply_receiver).await?)
     }
 
@@ -152,10 +143,7 @@ impl Server {
         rest: BoxStream<'static, Result<Message, RpcFailure>>,
     ) -> Result<ReplyStream, RpcFailure> {
         let (group, _source) = self.check_header(first.header.as_ref())?;
-        let header = first
-            .header
-            .clone()
-            .ok_or_else(|| invalid_failure("no header"))?;
+        let header = require_header(first.header.as_ref())?.clone();
         // Only the first message's sender was authenticated, so all later ones must have the same header.
         let first_header = header.clone();
         let rest = rest.map(move |message| {
@@ -188,15 +176,10 @@ impl Server {
     ) -> Result<Reply, RpcFailure> {
         let (group, source) = self.check_header(first.header.as_ref())?;
         self.local.mark_seen(source.node);
+        let first = (first, source);
         match group {
-            GroupName::Control => {
-                self.receive_snapshot(&*self.control, (first, source), rest)
-                    .await
-            }
-            GroupName::State => {
-                self.receive_snapshot(&*self.state, (first, source), rest)
-                    .await
-            }
+            GroupName::Control => self.receive_snapshot(&*self.control, first, rest).await,
+            GroupName::State => self.receive_snapshot(&*self.state, first, rest).await,
         }
     }
 
@@ -204,10 +187,8 @@ impl Server {
     pub fn handle_hello(&self, request: &HelloRequest) -> Result<HelloReply, RpcFailure> {
         let requester = self.accept_hello(request)?;
         let timeout = self.local.timing.state.election_max * 2;
-        let (control, state) = (
-            self.control.running_instance(),
-            self.state.running_instance(),
-        );
+        let control = self.control.running_instance();
+        let state = self.state.running_instance();
         let unseen = |seen| self.local.status_messages.local_if_unseen(seen);
         let status_message = request.notice_seen.and_then(unseen).unwrap_or_default();
         let generation_status = self.generation_status.get();
@@ -272,13 +253,10 @@ impl Server {
         if request.node != u32::from(local.member.id.0) {
             return Err(refused_failure(format!("this is node {}", local.member.id)));
         }
-        local
-            .check_protocol(request.protocol)
-            .map_err(|old| refused_failure(old.to_string()))?;
+        local.check_protocol(request.protocol)?;
         let member = self.member(NodeId(u8::try_from(request.source).unwrap_or_default()))?;
-        local
-            .quiet_mode
-            .set_allowed_by(member.id, request.allows_quiet);
+        let quiet_mode = &local.quiet_mode;
+        quiet_mode.set_allowed_by(member.id, request.allows_quiet);
         if are_both_nodes(local, member.id) {
             let message = StatusMessage {
                 sequence: request.notice_number,
@@ -310,14 +288,10 @@ impl Server {
 
     /// All incarnations of `node` known here: the voters and learners of both groups, and the last active one.
     fn incarnations(&self, node: NodeId) -> impl Iterator<Item = Incarnation> {
-        let control = self
-            .control
-            .running_instance()
-            .map(|group| group.incarnations(node));
-        let state = self
-            .state
-            .running_instance()
-            .map(|group| group.incarnations(node));
+        let control = self.control.running_instance();
+        let control = control.map(|group| group.incarnations(node));
+        let state = self.state.running_instance();
+        let state = state.map(|group| group.incarnations(node));
         let members = control.into_iter().chain(state).flatten();
         members.chain(self.last_active_incarnation(node))
     }
@@ -355,9 +329,7 @@ impl Server {
         if header.cluster_id != self.local.cluster_id {
             return Err(refused_failure("the request is for another cluster"));
         }
-        self.local
-            .check_protocol(header.protocol)
-            .map_err(|old| refused_failure(old.to_string()))?;
+        self.local.check_protocol(header.protocol)?;
         let group =
             GroupName::from_wire(header.group).ok_or_else(|| invalid_failure("no such group"))?;
         let source =
@@ -391,11 +363,7 @@ impl Server {
     }
 }
 
-fn require_header(header: Option<&Header>) -> Result<&Header, RpcFailure> {
-    header.ok_or_else(|| invalid_failure("no header"))
-}
-
-/// The incarnation's number in a hello reply; 0 for none.
+/// Encodes an incarnation (process run number) for a hello reply; 0 for none.
 fn incarnation_to_wire(incarnation: Option<Incarnation>) -> u32 {
     incarnation.map_or(0, |incarnation| incarnation.0)
 }

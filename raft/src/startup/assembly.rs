@@ -13,7 +13,7 @@
 use std::sync::Arc;
 
 use raft_state::{ControlState, Incarnation};
-use runtime::{Clock, Shutdown, Subsystem, watch};
+use runtime::{Clock, Subsystem, watch};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::cluster::Cluster;
@@ -36,8 +36,7 @@ use crate::replication::publisher;
 use crate::server::{Server, poll_members};
 use crate::store::{Journal, KvStore, StorageHealth, StoreContent};
 
-/// A channel that delivers the store's content once a disk that was unwritable at startup has recorded this
-/// incarnation.
+/// A channel that delivers the store's content once a disk that was unwritable at startup has recorded this start.
 pub(crate) type DeferredStart = oneshot::Receiver<StoreContent<ControlGroup>>;
 
 /// The transport, store and shared state from which both groups are assembled.
@@ -57,9 +56,9 @@ pub(crate) struct GroupParts {
 pub struct SimulatedEnvironment<S> {
     /// The members, timers and limits to start with. The listeners and file paths in it are not used.
     pub plan: ClusterPlan,
-    /// The incarnation that is starting.
+    /// The incarnation that is starting: a number that rises with each start of the member.
     pub incarnation: Incarnation,
-    /// The incarnation that last used the store; `None` for an empty store.
+    /// The incarnation (process run) of the member that last used the store; `None` for an empty store.
     pub store_incarnation: Option<Incarnation>,
     /// Whether the store is older than the member's last incarnation, so that another node may have newer commits.
     pub store_is_behind: bool,
@@ -84,23 +83,13 @@ pub async fn start_simulated<S: KvStore>(
     environment: SimulatedEnvironment<S>,
     subsystem: &mut Subsystem,
 ) -> Result<(Cluster, Server), StartError> {
-    let SimulatedEnvironment {
-        plan,
-        incarnation,
-        store_incarnation,
-        store_is_behind,
-        started_isolated,
-        had_data,
-        clock,
-        mut store,
-        transport,
-        apply_observer,
-    } = environment;
+    let (plan, mut store) = (environment.plan, environment.store);
+    let (incarnation, clock) = (environment.incarnation, environment.clock);
     let mut local = LocalState::new(&plan, incarnation, clock)?;
-    local.apply_observer = apply_observer;
-    local.store_incarnation = store_incarnation;
-    local.store_is_behind = store_is_behind;
-    local.started_isolated = started_isolated;
+    local.apply_observer = environment.apply_observer;
+    local.store_incarnation = environment.store_incarnation;
+    local.store_is_behind = environment.store_is_behind;
+    local.started_isolated = environment.started_isolated;
     #[cfg(feature = "mutants")]
     if crate::mutants::is_enabled(crate::mutants::Mutant::RestoredStoreTrusted) {
         local.store_incarnation = None;
@@ -108,14 +97,14 @@ pub async fn start_simulated<S: KvStore>(
     }
     let mut recovered = StoreContent::read_or_initialize(&mut store, incarnation)?;
     *local.latest_cluster_generation.get_mut() = store.latest_cluster_generation();
-    local.had_data = had_data || recovered.was_ever_used();
+    local.had_data = environment.had_data || recovered.was_ever_used();
     local.prepare_vote(&mut recovered, &mut store)?;
     local.store_is_behind |=
         can_restore_from_peer(&plan) && store_lags_member_list(&plan, &recovered);
     let (journal, storage) = Journal::spawn_on_task(store, clock, subsystem);
     let parts = GroupParts {
         local: Arc::new(local),
-        transport,
+        transport: environment.transport,
         recovered,
         deferred_start: None,
         journal,
@@ -137,7 +126,7 @@ pub(crate) fn assemble_groups(parts: GroupParts, subsystem: &mut Subsystem) -> (
     let max_unread = local.limits.max_unread_batches;
     let hub = Arc::new(ChangeHub::new(local.member.id, max_unread, local.clock));
     let (status, generation_status) = watch::channel(ClusterGenerationStatus::default());
-    let (step_down_offers, yield_receiver) = mpsc::channel(MAX_QUEUED_STEP_DOWNS);
+    let (step_down_offers, offer_receiver) = mpsc::channel(MAX_QUEUED_STEP_DOWNS);
     let server = Server {
         local: Arc::clone(local),
         control: Arc::clone(&control.slot),
@@ -150,7 +139,7 @@ pub(crate) fn assemble_groups(parts: GroupParts, subsystem: &mut Subsystem) -> (
     };
     let (hello_sender, hello_replies) = watch::channel(Vec::new());
     let polling = poll_members(server.clone(), Arc::clone(peers), hello_sender);
-    subsystem.spawn("hellos", until_shutdown(subsystem.shutdown(), polling));
+    spawn_until_shutdown(subsystem, "hellos", polling);
     let publisher = new_state_publisher(&parts);
     let committed_state = publisher.states.subscribe();
     let supervisor = ControlSupervisor {
@@ -164,7 +153,7 @@ pub(crate) fn assemble_groups(parts: GroupParts, subsystem: &mut Subsystem) -> (
         mpsc::channel(MAX_QUEUED_FORCE_QUORUM_REQUESTS);
     let channels = SupervisorInputs {
         force_quorum_requests: force_quorum_receiver,
-        step_down_offers: yield_receiver,
+        step_down_offers: offer_receiver,
         hello_replies,
     };
     let (recovered, deferred) = (parts.recovered, parts.deferred_start);
@@ -197,14 +186,11 @@ fn start_monitors(control: Control, state: StateGroup, subsystem: &mut Subsystem
     };
     let has_streams = cluster.control.peers.streaming().is_some();
     let control = run_quiet_mode(Arc::clone(&cluster.control.slot), has_streams);
-    subsystem.spawn(
-        "control timers",
-        until_shutdown(subsystem.shutdown(), control),
-    );
+    spawn_until_shutdown(subsystem, "control timers", control);
     let state = run_quiet_mode(Arc::clone(&cluster.state.slot), has_streams);
-    subsystem.spawn("state timers", until_shutdown(subsystem.shutdown(), state));
+    spawn_until_shutdown(subsystem, "state timers", state);
     let status = cluster.clone().report_status_changes();
-    subsystem.spawn("status", until_shutdown(subsystem.shutdown(), status));
+    spawn_until_shutdown(subsystem, "status", status);
     cluster
 }
 
@@ -227,7 +213,7 @@ fn start_control_group(
             supervisor.run(recovered, channels).await;
         }
     };
-    subsystem.spawn("control group", until_shutdown(subsystem.shutdown(), task));
+    spawn_until_shutdown(subsystem, "control group", task);
     recorded
 }
 
@@ -246,13 +232,19 @@ fn new_state_publisher(parts: &GroupParts) -> ControlStatePublisher {
 
 /// Runs `task` until shutdown. Every task spawned here can be cancelled at any await point, because the next process
 /// resends whatever was not delivered.
-pub(crate) async fn until_shutdown(mut shutdown: Shutdown, task: impl Future<Output = ()>) {
-    // Cancel safe, as described above.
-    tokio::select! {
-        biased;
-        () = shutdown.requested() => {}
-        () = task => {}
-    }
+fn spawn_until_shutdown(
+    subsystem: &mut Subsystem,
+    name: &'static str,
+    task: impl Future<Output = ()> + Send + 'static,
+) {
+    let mut shutdown = subsystem.shutdown();
+    subsystem.spawn(name, async move {
+        tokio::select! {
+            biased;
+            () = shutdown.requested() => {}
+            () = task => {}
+        }
+    });
 }
 
 /// Starts the state group's supervisor, and the task that publishes this node's changes.
@@ -282,17 +274,13 @@ fn start_state_group(
             generations.run().await;
         }
     };
-    subsystem.spawn(
-        "state group",
-        until_shutdown(subsystem.shutdown(), supervising),
-    );
+    spawn_until_shutdown(subsystem, "state group", supervising);
     let publisher = publisher::BatchPublisher {
         proposer: state.clone(),
         pending: Arc::clone(&pending),
         change_hub: Arc::clone(&change_hub),
     };
-    let publishing = until_shutdown(subsystem.shutdown(), publisher.run());
-    subsystem.spawn("publisher", publishing);
+    spawn_until_shutdown(subsystem, "publisher", publisher.run());
     StateGroup {
         local,
         slot: Arc::clone(&state.slot),

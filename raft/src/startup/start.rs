@@ -166,7 +166,6 @@ fn build_runtime(is_witness: bool) -> std::io::Result<tokio::runtime::Runtime> {
         .build()
 }
 
-/// The TLS files, loaded credentials and certificate signer of a member.
 struct TlsSetup {
     files: TlsFiles,
     tls: TlsContext,
@@ -196,7 +195,7 @@ fn control_store_path(plan: &ClusterPlan) -> PathBuf {
     plan.data_dir.join(CONTROL_STORE_NAME)
 }
 
-/// The damaged stores that were quarantined in `data_dir` and not yet deleted, oldest first.
+/// The damaged Raft stores that were moved aside in `data_dir` and not yet deleted, oldest first.
 pub fn damaged_stores(data_dir: &Path) -> Vec<PathBuf> {
     quarantined_damaged_stores(&data_dir.join(CONTROL_STORE_NAME))
 }
@@ -228,10 +227,7 @@ async fn run_raft_thread(
     let mut inner = Subsystem::default();
     let slots = match start_tasks(prepared, &mut inner) {
         Ok(cluster) => {
-            let slots = (
-                Arc::clone(&cluster.control.slot),
-                Arc::clone(&cluster.state.slot),
-            );
+            let slots = (cluster.control.slot.clone(), cluster.state.slot.clone());
             // The caller may have stopped waiting; it then also drops the subsystem.
             let _caller_gone = ready.send(Ok(cluster));
             slots
@@ -266,11 +262,9 @@ async fn run_raft_thread(
 async fn shut_down_group<G: Group>(slot: &InstanceSlot<G>) {
     let running = slot.running_instance();
     slot.stop("this member is shutting down".to_owned());
-    if let Some(running) = running
-        && tokio::time::timeout(SHUTDOWN_TIMEOUT, running.raft.shutdown())
-            .await
-            .is_err()
-    {
+    let Some(running) = running else { return };
+    let stopping = tokio::time::timeout(SHUTDOWN_TIMEOUT, running.raft.shutdown());
+    if stopping.await.is_err() {
         tracing::warn!(group = %G::NAME, "the group did not end in time");
     }
 }
@@ -282,7 +276,8 @@ fn start_tasks(prepared: PreparedStart, inner: &mut Subsystem) -> Result<Cluster
         let check = clear_rollback_marker(Arc::clone(&local), prepared.store_path);
         inner.spawn("rollback check", check);
     }
-    let grpc = GrpcTransport::new(&local, tls_setup.as_ref().map(|tls_setup| &tls_setup.tls));
+    let tls = tls_setup.as_ref().map(|setup| setup.tls.clone());
+    let grpc = GrpcTransport::new(&local, tls.as_ref());
     let transport: SharedTransport = Arc::new(grpc.clone());
     let listeners = to_tokio_listeners(prepared.listeners)?;
     let journal = Journal::spawn_on_thread(prepared.store, local.clock, inner);
@@ -296,11 +291,9 @@ fn start_tasks(prepared: PreparedStart, inner: &mut Subsystem) -> Result<Cluster
         storage,
     };
     let (mut cluster, server) = assemble_groups(parts, inner);
-    let tls = tls_setup.as_ref().map(|tls_setup| tls_setup.tls.clone());
     // A separate transport, so that peer RPCs have their own connections.
     cluster.peer_rpc = Some(PeerRpc(GrpcTransport::new(&server.local, tls.as_ref())));
-    let membership =
-        tls_setup.map(|tls_setup| start_membership_task(tls_setup, grpc, &cluster, inner));
+    let membership = tls_setup.map(|setup| start_membership_task(setup, grpc, &cluster, inner));
     let issuer = membership.as_ref().and_then(|kept| kept.issuer.clone());
     cluster.membership = membership;
     let service = GrpcService {
@@ -313,7 +306,6 @@ fn start_tasks(prepared: PreparedStart, inner: &mut Subsystem) -> Result<Cluster
     Ok(cluster)
 }
 
-/// Starts the membership task, and returns the handle for membership requests.
 fn start_membership_task(
     tls_setup: TlsSetup,
     transport: GrpcTransport,
@@ -343,8 +335,7 @@ fn start_membership_task(
         renewal_requests: requests,
         unsaved_certificate: None,
     };
-    let running = task.run(inner.shutdown());
-    inner.spawn("membership", running);
+    inner.spawn("membership", task.run(inner.shutdown()));
     Membership {
         control,
         tls: tls_setup.tls,

@@ -19,9 +19,7 @@ pub(super) fn call_engine<T>(
     match catch_unwind(AssertUnwindSafe(call)) {
         Ok(Ok(value)) => Ok(value),
         Ok(Err(EngineError::Damaged(reason))) => Err(damaged_error(path, reason)),
-        Ok(Err(EngineError::InUse)) => Err(StoreError::InUse {
-            path: path.to_owned(),
-        }),
+        Ok(Err(EngineError::InUse)) => Err(StoreError::InUse { path: path.into() }),
         Ok(Err(EngineError::Io(source))) => Err(io_error(path, source)),
         Err(panic) => {
             let message = panic_message(panic.as_ref());
@@ -32,10 +30,8 @@ pub(super) fn call_engine<T>(
 }
 
 fn panic_message(panic: &(dyn Any + Send)) -> &str {
-    panic
-        .downcast_ref::<String>()
-        .map(String::as_str)
-        .or_else(|| panic.downcast_ref::<&str>().copied())
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    text.or_else(|| panic.downcast_ref::<&str>().copied())
         .unwrap_or("no reason was given")
 }
 
@@ -68,12 +64,9 @@ pub(crate) fn unwritable_error(path: &Path, cause: &dyn std::error::Error) -> St
 
 /// Whether a full, read-only or failing disk caused `error`, rather than the content or a wrong set-up.
 pub(crate) fn is_disk_fault(error: &(dyn std::error::Error + 'static)) -> bool {
-    let errno = error
-        .downcast_ref()
-        .and_then(io::Error::raw_os_error)
-        .map(Errno::from_raw);
+    let errno = error.downcast_ref().and_then(io::Error::raw_os_error);
     matches!(
-        errno,
+        errno.map(Errno::from_raw),
         Some(Errno::EROFS | Errno::ENOSPC | Errno::EDQUOT | Errno::EFBIG | Errno::EIO)
     ) || matches!(error.downcast_ref(), Some(StoreError::NoSpace { .. }))
         || error.source().is_some_and(is_disk_fault)

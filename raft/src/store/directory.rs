@@ -1,7 +1,6 @@
 //! Locks the store directory and replaces it atomically.
 //!
-//! Every store is built in a sibling directory and renamed when complete, so `control` is never
-//! partial.
+//! Every store is built in a sibling directory and renamed when complete, so `control` is never partial.
 //!
 //! ```text
 //!   on disk                           recovery after a crash
@@ -13,6 +12,7 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write as _};
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
@@ -26,14 +26,8 @@ use crate::error::StoreError;
 /// An exclusive file lock that keeps other processes from using the store until it is dropped.
 #[derive(Debug)]
 pub(crate) struct StoreLock {
-    path: PathBuf,
+    pub(super) path: PathBuf,
     _file: File,
-}
-
-impl StoreLock {
-    pub(super) fn path(&self) -> &Path {
-        &self.path
-    }
 }
 
 /// The number of attempts to take the store lock. An exiting process, or a child that another thread is spawning, may
@@ -106,9 +100,7 @@ pub(crate) fn make_stores_private(path: &Path) {
     };
     for entry in entries.flatten() {
         let found = entry.file_name();
-        let suffix = found
-            .as_encoded_bytes()
-            .strip_prefix(name.as_encoded_bytes());
+        let suffix = found.as_bytes().strip_prefix(name.as_bytes());
         let copy = entry.path();
         if matches!(suffix, Some([] | [b'.', ..]))
             && copy.is_dir()
@@ -127,9 +119,8 @@ pub(crate) fn check_disk_writable(path: &Path) -> Result<(), StoreError> {
         file.write_all(b"probe\n")?;
         file.sync_data()
     });
-    written
-        .and(fs::remove_file(&probe))
-        .map_err(|source| io_error(path, source))
+    let removed = written.and(fs::remove_file(&probe));
+    removed.map_err(|source| io_error(path, source))
 }
 
 /// Whether there is a store at `path`, or one whose replacement was interrupted.

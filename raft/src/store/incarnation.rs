@@ -1,8 +1,7 @@
 //! Allocates the incarnation number, which increases with every start and is never reused.
 //!
-//! Each start writes it to the store directory, then to the data directory, and only then announces
-//! it to peers. A store whose number is below either of the other two was restored from a backup;
-//! see `recovery`.
+//! Each start writes it to the store directory, then to the data directory, and only then announces it to peers. A
+//! store whose number is below either of the other two was restored from a backup; see `recovery`.
 
 use std::io;
 use std::path::Path;
@@ -19,7 +18,7 @@ const OUTDATED_MARKER_FILE: &str = "outdated";
 /// reaches it in the year 2105.
 const MAX_EXTERNAL_INCARNATION: u32 = u32::MAX - (1 << 24);
 
-/// How far incarnation numbers may be ahead of a correct clock. Rapid restarts use several numbers per second.
+/// How far incarnations (process run numbers, based on Unix time) may lead a correct clock, after rapid restarts.
 const MAX_CLOCK_LEAD_SECS: u64 = 3_600;
 
 /// Chooses the incarnation after `last`, the last one recorded locally.
@@ -43,20 +42,15 @@ pub(crate) fn next_incarnation(
     };
     let known = known.and_then(|known| known.0.checked_add(1)?.checked_add(skip));
     let external = [by_time, known].into_iter().flatten();
-    let external = external
-        .filter(|incarnation| *incarnation <= MAX_EXTERNAL_INCARNATION)
-        .max();
-    let counted = last
-        .map_or(0, |last| last.0)
-        .checked_add(1)
-        .ok_or_else(|| {
-            io::Error::other("incarnation numbers are exhausted: remove this member and join again")
-        })?
-        .saturating_add(skip);
+    let external = external.filter(|it| *it <= MAX_EXTERNAL_INCARNATION).max();
+    let exhausted = "incarnation numbers are exhausted: remove this member and join again";
+    let next = last.map_or(0, |last| last.0).checked_add(1);
+    let counted = next.ok_or_else(|| io::Error::other(exhausted))?;
+    let counted = counted.saturating_add(skip);
     Ok(Incarnation(external.unwrap_or(0).max(counted)))
 }
 
-/// Durably records in `directory` that `incarnation` uses it.
+/// Durably records in `directory` that the process run numbered `incarnation` uses it.
 pub(crate) fn record_incarnation(directory: &Path, incarnation: Incarnation) -> io::Result<()> {
     files::create_directory(directory)?;
     number_file::write_number(&directory.join(INCARNATION_FILE), incarnation.0.into())

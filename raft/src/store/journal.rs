@@ -18,7 +18,7 @@ const MAX_QUEUED_JOBS: usize = 1024;
 /// The callback that runs when a write job has been synced or has failed.
 pub(crate) type WriteCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-struct WriteJob {
+pub(crate) struct WriteJob {
     changes: Vec<StoreChange>,
     /// The completion callback; `None` if no caller waits, so that no immediate sync is needed.
     on_done: Option<WriteCallback>,
@@ -30,16 +30,7 @@ pub(crate) enum Journal {
     /// Writes are discarded, because the group is in memory only.
     Discard,
     /// Writes are queued for the storage loop.
-    Queue(mpsc::Sender<Box<OpaqueWriteJob>>),
-}
-
-/// A boxed write job, which keeps queue elements small and the job's type private.
-pub(crate) struct OpaqueWriteJob(WriteJob);
-
-impl std::fmt::Debug for OpaqueWriteJob {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Job({} changes)", self.0.changes.len())
-    }
+    Queue(mpsc::Sender<WriteJob>),
 }
 
 /// The write queue of a store, and the receiver of that store's health.
@@ -77,19 +68,14 @@ impl Journal {
 
     /// Queues `changes`, and calls `done` once they are synced or have failed.
     pub(crate) async fn submit(&self, changes: Vec<StoreChange>, done: WriteCallback) {
-        match self {
-            Self::Discard => done(Ok(())),
-            Self::Queue(jobs) => {
-                let job = WriteJob {
-                    changes,
-                    on_done: Some(done),
-                };
-                if let Err(refused) = jobs.send(Box::new(OpaqueWriteJob(job))).await
-                    && let Some(done) = refused.0.0.on_done
-                {
-                    done(Err(writer_stopped_error()));
-                }
-            }
+        let Self::Queue(jobs) = self else {
+            return done(Ok(()));
+        };
+        let on_done = Some(done);
+        if let Err(refused) = jobs.send(WriteJob { changes, on_done }).await
+            && let Some(done) = refused.0.on_done
+        {
+            done(Err(writer_stopped_error()));
         }
     }
 
@@ -101,24 +87,18 @@ impl Journal {
             let _caller_gone = done.send(result);
         });
         self.submit(changes, done).await;
-        written
-            .await
-            .unwrap_or_else(|_| Err(writer_stopped_error()))
+        written.await.map_err(|_| writer_stopped_error())?
     }
 
     /// Queues `changes` without waiting for a sync, which follows once the queue is idle. Use it only for data that a
     /// crash may lose.
     pub(crate) async fn write_unsynced(&self, changes: Vec<StoreChange>) -> io::Result<()> {
-        match self {
-            Self::Discard => Ok(()),
-            Self::Queue(jobs) => jobs
-                .send(Box::new(OpaqueWriteJob(WriteJob {
-                    changes,
-                    on_done: None,
-                })))
-                .await
-                .map_err(|_| writer_stopped_error()),
-        }
+        let Self::Queue(jobs) = self else {
+            return Ok(());
+        };
+        let on_done = None;
+        let sent = jobs.send(WriteJob { changes, on_done }).await;
+        sent.map_err(|_| writer_stopped_error())
     }
 }
 

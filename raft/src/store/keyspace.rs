@@ -1,7 +1,6 @@
 //! The key-value store interface and its keys.
 //!
-//! A group uses one tree, with the record type in the first key byte, so any batch is one atomic
-//! write.
+//! A group uses one tree, with the record type in the first key byte, so any batch is one atomic write.
 
 use raft_state::ClusterGeneration;
 
@@ -21,11 +20,12 @@ pub enum StoreKey {
     Purged,
     /// The snapshot and its metadata.
     Snapshot,
-    /// The incarnation that initialized this store, which is part of the member's Raft node ID.
+    /// The incarnation (process run number) that initialized this store, which is part of the member's Raft node ID.
     OwnerIncarnation,
-    /// The cluster generation that the store belongs to; absent in stores from releases that recorded none.
+    /// The control group history (changed by forced quorums) that the store belongs to; absent in stores of old
+    /// releases.
     ClusterGeneration,
-    /// The data retained from superseded cluster generations that has not yet been transferred to the current one.
+    /// The data kept from control group logs that this member gave up, until it is committed to the current log.
     Quarantine,
 }
 
@@ -36,11 +36,7 @@ impl StoreKey {
     /// The key's encoding in the store.
     pub fn to_bytes(self) -> Vec<u8> {
         match self {
-            Self::Entry(index) => {
-                let mut key = vec![Self::ENTRY_PREFIX];
-                key.extend_from_slice(&index.to_be_bytes());
-                key
-            }
+            Self::Entry(index) => [[Self::ENTRY_PREFIX].as_slice(), &index.to_be_bytes()].concat(),
             Self::Vote => b"vote".to_vec(),
             Self::Committed => b"committed".to_vec(),
             Self::Purged => b"purged".to_vec(),

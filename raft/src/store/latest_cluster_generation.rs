@@ -11,7 +11,7 @@ use super::keyspace::StoreChange;
 use super::number_file::StoredNumber;
 use super::{files, number_file};
 
-/// The marker file with the latest cluster generation for which a store has held data.
+/// A file that outlives the store, and names the latest control group log (cluster generation) that it held data of.
 #[derive(Debug)]
 pub(super) struct GenerationMarker {
     file: PathBuf,
@@ -52,7 +52,6 @@ impl GenerationMarker {
         Ok(marker)
     }
 
-    /// The latest cluster generation for which the store has held data.
     pub(super) const fn latest(&self) -> Option<ClusterGeneration> {
         self.latest
     }

@@ -85,7 +85,6 @@ impl From<MembershipRecord> for RaftMembership {
     }
 }
 
-/// The stored payload of a log entry: blank, a command or a membership change.
 #[derive(Deserialize, Serialize)]
 enum StoredPayload<C> {
     Blank,

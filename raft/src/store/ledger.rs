@@ -1,8 +1,7 @@
 //! Integrity checks of the store's content.
 //!
-//! Each record has a checksum. A head record, written with every change, holds the sum of all
-//! checksums and the number of writes. This detects changed, missing and stale records that the
-//! engine does not notice.
+//! Each record has a checksum. A head record, written with every change, holds the sum of all checksums and the number
+//! of writes. This detects changed, missing and stale records that the engine does not notice.
 
 use std::collections::BTreeMap;
 
@@ -21,9 +20,7 @@ const CHECKSUM_BYTES: usize = 8;
 /// The store's summary record: the number of writes and the sum of all records' checksums.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(super) struct HeadRecord {
-    /// The number of writes since the store was created.
     pub(super) write_count: u64,
-    /// The sum of all records' checksums.
     pub(super) checksum_sum: Checksum,
 }
 
@@ -90,10 +87,7 @@ impl ChecksumLedger {
 
     /// Updates the ledger with `changes`, and returns the checksummed records to write, including the new head.
     pub(super) fn apply_changes(&mut self, changes: &[StoreChange]) -> Vec<RawChange> {
-        let mut raw: Vec<RawChange> = changes
-            .iter()
-            .map(|change| self.apply_change(change))
-            .collect();
+        let mut raw: Vec<_> = changes.iter().map(|it| self.apply_change(it)).collect();
         self.head.write_count += 1;
         raw.push(self.head_record());
         raw
@@ -172,9 +166,7 @@ pub(super) fn verify_record<'a>(key: &[u8], checksummed: &'a [u8]) -> Option<(&'
 
 fn append_checksum(key: &[u8], value: &[u8]) -> (Vec<u8>, Checksum) {
     let sum = Checksum::of(&(key, value));
-    let mut checksummed = value.to_vec();
-    checksummed.extend_from_slice(&sum.0.to_be_bytes());
-    (checksummed, sum)
+    ([value, sum.0.to_be_bytes().as_slice()].concat(), sum)
 }
 
 fn read_head(value: &[u8]) -> Result<HeadRecord, String> {

@@ -1,5 +1,4 @@
-//! The Raft log of both groups: held in memory and, for the control group, written through the
-//! storage loop.
+//! The Raft log of both groups: held in memory and, for the control group, written through the storage loop.
 //!
 //! Appended entries are readable at once, and openraft is notified when they are durable. Votes and
 //! entries share one queue, so they reach the disk in order. Frequent, cheap snapshots keep the log
@@ -69,11 +68,12 @@ impl<G: Group> Log<G> {
     }
 }
 
-/// A snapshot's metadata and state.
 pub(crate) type StoredSnapshot<G> = (SnapshotMeta<G>, <G as Group>::State);
 
 /// The last entry that `snapshot` covers.
-fn snapshot_last_log_id<G: Group>(snapshot: Option<&StoredSnapshot<G>>) -> Option<LogId<G>> {
+pub(super) fn snapshot_last_log_id<G: Group>(
+    snapshot: Option<&StoredSnapshot<G>>,
+) -> Option<LogId<G>> {
     snapshot.and_then(|(meta, _)| meta.last_log_id)
 }
 
@@ -107,10 +107,9 @@ impl<G: Group> LogStore<G> {
     /// A durable log that starts with the `recovered` content and writes through `journal`.
     pub(crate) fn durable(recovered: StoreContent<G>, journal: Journal) -> Self {
         let log = recovered.log;
+        let synced = log.last_log_id().as_ref().map_or((0, 0), log_position::<G>);
         Self {
-            sync_reporter: SyncReporter::from(
-                log.last_log_id().as_ref().map_or((0, 0), log_position::<G>),
-            ),
+            sync_reporter: SyncReporter::from(synced),
             log: Arc::new(RwLock::new(log)),
             journal,
         }
@@ -232,10 +231,8 @@ impl<G: Group> RaftLogStorage<TypeConfig<G>> for LogStore<G> {
             for entry in entries {
                 let index = entry.index();
                 if durable {
-                    changes.push(StoreChange::Put(
-                        StoreKey::Entry(index),
-                        encode_entry::<G>(&entry)?,
-                    ));
+                    let value = encode_entry::<G>(&entry)?;
+                    changes.push(StoreChange::Put(StoreKey::Entry(index), value));
                 }
                 last = log_position::<G>(&entry.log_id());
                 log.entries.insert(index, entry);
@@ -262,13 +259,10 @@ impl<G: Group> RaftLogStorage<TypeConfig<G>> for LogStore<G> {
         let removed = {
             let mut log = self.log.write();
             let from = last.map_or(0, |last| last.index() + 1);
-            if let Some(agreed) = log.committed.map(|committed| committed.index())
-                && agreed >= from
+            if let Some(committed) = log.committed.map(|id| id.index())
+                && committed >= from
             {
-                return Err(io::Error::other(TruncatesCommitted {
-                    from,
-                    committed: agreed,
-                }));
+                return Err(io::Error::other(TruncatesCommitted { from, committed }));
             }
             log.entries.split_off(&from)
         };

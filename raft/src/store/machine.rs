@@ -1,5 +1,4 @@
-//! The Raft state machine: applies committed entries, notifies observers, and builds and installs
-//! snapshots.
+//! The Raft state machine: applies committed entries, notifies observers, and builds and installs snapshots.
 
 use std::io;
 use std::sync::Arc;
@@ -13,8 +12,8 @@ use runtime::watch;
 
 use super::journal::Journal;
 use super::keyspace::{StoreChange, StoreKey};
-use super::log::{StoredSnapshot, encode_snapshot};
-use crate::group::probe::GroupObserver;
+use super::log::{StoredSnapshot, encode_snapshot, snapshot_last_log_id};
+use crate::group::probe::{AppliedContent, GroupObserver};
 use crate::group::{
     Group, LogId, Membership, SnapshotMeta, SnapshotOf, StoredMembership, TypeConfig,
 };
@@ -33,7 +32,6 @@ pub(crate) struct AppliedState<G: Group> {
     current: Mutex<IndexedState<G::State>>,
 }
 
-/// A state and the log index up to which it is applied.
 #[derive(Debug, Default)]
 struct IndexedState<S> {
     state: S,
@@ -63,7 +61,6 @@ impl<G: Group> AppliedState<G> {
     }
 }
 
-/// The openraft state machine of group `G`.
 pub(crate) struct StateMachine<G: Group> {
     probe: Option<GroupObserver>,
     applied: Arc<AppliedState<G>>,
@@ -87,14 +84,10 @@ impl<G: Group> StateMachine<G> {
         observer: Arc<dyn StateObserver<G>>,
         journal: Journal,
     ) -> Self {
-        let (last_applied, membership) = snapshot
-            .as_ref()
-            .map_or_else(Default::default, |(meta, _)| {
-                (meta.last_log_id, meta.last_membership.clone())
-            });
-        let state = snapshot
-            .as_ref()
-            .map_or_else(G::State::default, |(_, state)| state.clone());
+        let (last_applied, membership, state) = match snapshot.clone() {
+            Some((meta, state)) => (meta.last_log_id, meta.last_membership, state),
+            None => Default::default(),
+        };
         let index = log_index_or_zero::<G>(last_applied);
         *applied.current.lock() = IndexedState {
             state: state.clone(),
@@ -138,14 +131,15 @@ impl<G: Group> StateMachine<G> {
 
     fn report_snapshot_to_probe(&self) {
         if let (Some(probe), Some(last)) = (&self.probe, &self.last_applied) {
-            probe.report_snapshot::<G>(last, &self.applied.current.lock().state);
+            let current = self.applied.current.lock();
+            probe.report_applied::<G>(last, AppliedContent::Snapshot, &current.state);
         }
     }
 
     fn apply_one(&mut self, entry: crate::group::Entry<G>) -> G::Outcome {
         let log_id = entry.log_id();
         let probe = self.probe.as_ref();
-        let content = probe.map(|probe| probe.content_of::<G>(&entry.payload));
+        let content = probe.map(|_| GroupObserver::content_of::<G>(&entry.payload));
         let outcome = self.apply_payload(log_id, entry.payload);
         if let (Some(probe), Some(content)) = (&self.probe, content) {
             probe.report_applied::<G>(&log_id, content, &self.applied.current.lock().state);
@@ -306,11 +300,7 @@ impl<G: Group> CurrentSnapshot<G> {
             return Ok(());
         }
         let _replacing = self.replace_lock.lock().await;
-        let stored = self
-            .stored
-            .lock()
-            .as_ref()
-            .and_then(|(meta, _)| meta.last_log_id);
+        let stored = snapshot_last_log_id::<G>(self.stored.lock().as_ref());
         if stored > meta.last_log_id {
             return Ok(());
         }
@@ -322,5 +312,4 @@ impl<G: Group> CurrentSnapshot<G> {
     }
 }
 
-/// The openraft handle of group `G`.
 pub(crate) type RaftHandle<G> = openraft::Raft<TypeConfig<G>, StateMachine<G>>;

@@ -33,17 +33,13 @@ impl KvStore for MemoryStore {
     }
 
     fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
-        Ok(self
-            .0
-            .lock()
-            .iter()
-            .filter_map(|(key, value)| {
-                let StoreKey::Entry(index) = key else {
-                    return None;
-                };
-                Some((*index, value.clone()))
-            })
-            .collect())
+        let entry = |(key, value): (&StoreKey, &Vec<u8>)| {
+            let StoreKey::Entry(index) = key else {
+                return None;
+            };
+            Some((*index, value.clone()))
+        };
+        Ok(self.0.lock().iter().filter_map(entry).collect())
     }
 
     fn damaged_error(&self, reason: String) -> StoreError {

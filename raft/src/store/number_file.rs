@@ -5,7 +5,6 @@ use std::path::Path;
 
 use super::files;
 
-/// The result of reading a file that holds one number.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum StoredNumber {
     Missing,
@@ -19,7 +18,6 @@ pub(super) fn write_number(file: &Path, number: u64) -> io::Result<()> {
     files::replace_atomically(file, format!("{number}\n").as_bytes())
 }
 
-/// Reads the number in `file`, or reports that the file is missing or damaged.
 pub(super) fn read_number(file: &Path) -> io::Result<StoredNumber> {
     let text = match runtime::files::read(file) {
         Ok(text) => text,

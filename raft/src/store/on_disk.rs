@@ -56,7 +56,6 @@ pub(crate) struct DiskStore {
     _lock: StoreLock,
 }
 
-/// The parts of a store directory that was opened and verified.
 struct VerifiedStore {
     engine: Box<dyn Engine>,
     ledger: ChecksumLedger,
@@ -70,13 +69,10 @@ impl DiskStore {
     /// oversized store is rebuilt.
     pub(crate) fn open(path: &Path, kind: StoreKind) -> Result<Self, StoreError> {
         let io = |source| io_error(path, source);
-        let lock = directory::lock_store(path)
-            .map_err(io)?
-            .ok_or_else(|| StoreError::InUse {
-                path: path.to_owned(),
-            })?;
+        let lock = directory::lock_store(path).map_err(io)?;
+        let lock = lock.ok_or_else(|| StoreError::InUse { path: path.into() })?;
         // The store directory may not exist yet, so measure free space at the lock file next to it.
-        let (free, _) = files::free_and_total_bytes(lock.path()).map_err(io)?;
+        let (free, _) = files::free_and_total_bytes(&lock.path).map_err(io)?;
         check_free_space(path, free, MIN_FREE_TO_OPEN_BYTES)?;
         if !directory::recover_replacement(path).map_err(io)? {
             let ledger = ChecksumLedger::default();
@@ -112,7 +108,7 @@ impl DiskStore {
         // A killed process may have left writes in the page cache. They are readable, so make them durable.
         store.sync()?;
         let synced = store.watermark.sync_and_switch_slot();
-        synced.map_err(|source| store.record_failure(io_error(path, source)))?;
+        synced.map_err(|source| store.record_failure(io(source)))?;
         match store.rebuild_if_wasteful() {
             // The store is still usable, only oversized.
             Err(error) if store.engine.is_some() => {
@@ -193,11 +189,9 @@ impl DiskStore {
         self.check_space(bytes, reserve)?;
         let recorded = self.generation_marker.record_changes(changes);
         recorded.map_err(|source| self.record_failure(io_error(&self.path, source)))?;
+        let versions = changes.iter().filter_map(version::version_set_by_change);
         if self.cluster_version < ClusterVersion::NEWEST
-            && let Some(raised) = changes
-                .iter()
-                .filter_map(version::version_set_by_change)
-                .max()
+            && let Some(raised) = versions.max()
             && raised > self.cluster_version
         {
             let marked = version::write_version_marker(&self.path, raised);
@@ -307,17 +301,13 @@ impl KvStore for DiskStore {
     }
 
     fn rebuild_if_wasteful(&mut self) -> Result<bool, StoreError> {
-        let bytes = files::disk_usage(&self.path).map_err(|source| io_error(&self.path, source))?;
-        let wasteful = bytes > self.min_rebuild_bytes
-            && bytes
-                > self
-                    .ledger
-                    .total_bytes()
-                    .saturating_mul(MAX_SPACE_AMPLIFICATION);
+        let usage = |path: &Path| files::disk_usage(path).map_err(|source| io_error(path, source));
+        let (bytes, live) = (usage(&self.path)?, self.ledger.total_bytes());
+        let limit = live.saturating_mul(MAX_SPACE_AMPLIFICATION);
+        let wasteful = bytes > limit.max(self.min_rebuild_bytes);
         if wasteful {
             self.rebuild()?;
-            let left =
-                files::disk_usage(&self.path).map_err(|source| io_error(&self.path, source))?;
+            let left = usage(&self.path)?;
             tracing::info!(
                 store = %self.path.display(),
                 bytes_before = bytes,
@@ -330,7 +320,7 @@ impl KvStore for DiskStore {
     }
 }
 
-/// Measures the file system of `path`, on which `needed` bytes must stay free.
+/// Measures the file system of `path`, on which `min_free_bytes` must stay free.
 pub(super) fn measure_headroom(path: &Path, min_free_bytes: u64) -> Result<Headroom, StoreError> {
     let (free_bytes, total_bytes) =
         files::free_and_total_bytes(path).map_err(|error| io_error(path, error))?;
@@ -377,9 +367,8 @@ fn open_and_verify(path: &Path, kind: StoreKind) -> Result<VerifiedStore, StoreE
         checksummed.and_then(|(_, checksummed)| ledger::verify_record(&key, checksummed))
     };
     let cluster_generation = value(StoreKey::ClusterGeneration).and_then(|(it, _)| decode(it).ok());
-    let has_entries = records
-        .iter()
-        .any(|(key, _)| StoreKey::entry_index(key).is_some());
+    let mut keys = records.iter().map(|(key, _)| key);
+    let has_entries = keys.any(|key| StoreKey::entry_index(key).is_some());
     let has_data = has_entries || value(StoreKey::Snapshot).is_some();
     Ok(VerifiedStore {
         cluster_generation: (cluster_generation, has_data),

@@ -15,7 +15,7 @@ use crate::error::{StartError, StoreError};
 use crate::group::ControlGroup;
 use crate::plan::StoreKind;
 
-/// File name extension of a quarantined store that is damaged.
+/// The file name extension of a damaged store that was moved aside.
 const DAMAGED_EXTENSION: &str = "damaged";
 const RESTORED_EXTENSION: &str = "older";
 
@@ -115,26 +115,21 @@ fn last_incarnation_on_disk(
     Ok(used.map(|used| suspicion.map_or(used, |suspicion| suspicion.last_verified)))
 }
 
-/// Whether a quarantined store exists next to `path`, from this start or an earlier one.
+/// Whether a damaged or outdated store was moved aside next to `path`, at this start or an earlier one.
 pub(crate) fn has_quarantined_store(path: &Path) -> bool {
-    [DAMAGED_EXTENSION, RESTORED_EXTENSION]
-        .iter()
-        .any(|extension| path.with_extension(extension).exists())
+    let exists = |extension| path.with_extension(extension).exists();
+    exists(DAMAGED_EXTENSION) || exists(RESTORED_EXTENSION)
 }
 
-/// The quarantined damaged stores next to `path`, oldest first.
+/// The damaged stores that were moved aside next to `path`, oldest first.
 pub(crate) fn quarantined_damaged_stores(path: &Path) -> Vec<PathBuf> {
     let first = path.with_extension(DAMAGED_EXTENSION);
+    let prefix = first.file_name().unwrap_or_default().as_encoded_bytes();
     let is_one = |found: &PathBuf| {
-        let names = found.file_name().zip(first.file_name());
-        names.is_some_and(|(name, first)| {
-            name.as_encoded_bytes()
-                .starts_with(first.as_encoded_bytes())
-        })
+        let name = found.file_name();
+        name.is_some_and(|name| name.as_encoded_bytes().starts_with(prefix))
     };
-    let directory = path
-        .parent()
-        .and_then(|directory| directory.read_dir().ok());
+    let directory = path.parent().and_then(|parent| parent.read_dir().ok());
     let found = directory.into_iter().flatten().flatten();
     let mut all: Vec<_> = found.map(|entry| entry.path()).filter(is_one).collect();
     // "-10" is later than "-9".

@@ -1,9 +1,7 @@
-//! Persists the suspicion that the store was restored from a backup, until another node resolves
-//! it.
+//! Persists the suspicion that the store was restored from a backup, until another node resolves it.
 //!
-//! A start with no reachable node still writes its incarnation to the store, which the next start
-//! would take as proof that the store is current. So the unverified range of incarnations is kept
-//! in a separate file.
+//! A start with no reachable node still writes its incarnation to the store, which the next start would take as proof
+//! that the store is current. So the unverified range of incarnations is kept in a separate file.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,9 +15,9 @@ use super::{files, number_file};
 /// from a backup.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct SuspectedRollback {
-    /// The exclusive lower bound: the last incarnation known to have used this disk.
+    /// The exclusive lower bound: the last incarnation (process run) known to have used this disk.
     pub(crate) last_verified: Incarnation,
-    /// The exclusive upper bound: the first incarnation that started without a reply from any peer.
+    /// The exclusive upper bound: the first incarnation (process run) that started without a reply from any peer.
     pub(crate) first_unverified: Incarnation,
 }
 

@@ -17,9 +17,9 @@ impl SyncReporter {
 
     pub(crate) fn advance_to(&self, position: LogPosition) {
         self.0.send_if_modified(|known| {
-            let news = position > *known;
+            let has_advanced = position > *known;
             *known = position.max(*known);
-            news
+            has_advanced
         });
     }
 
@@ -33,7 +33,6 @@ impl SyncReporter {
     }
 }
 
-/// Watches how far the log is synced.
 #[derive(Clone, Debug)]
 pub(crate) struct SyncPositionWatcher(watch::Receiver<LogPosition>);
 

@@ -48,9 +48,8 @@ fn check_supported_version(found: u64) -> Result<ClusterVersion, StoreError> {
 
 /// Reads the cluster version marker file of `store`, and refuses an unknown version. Writes nothing.
 pub(crate) fn check_version_marker(store: &Path) -> Result<ClusterVersion, StoreError> {
-    match number_file::read_number(&store.join(VERSION_MARKER_FILE))
-        .map_err(|source| io_error(store, source))?
-    {
+    let marker = number_file::read_number(&store.join(VERSION_MARKER_FILE));
+    match marker.map_err(|source| io_error(store, source))? {
         StoredNumber::Value(found) => check_supported_version(found),
         // The records name the version too.
         StoredNumber::Missing | StoredNumber::Damaged => Ok(ClusterVersion::default()),

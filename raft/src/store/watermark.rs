@@ -4,9 +4,8 @@
 //! watermark has lost acknowledged data. The file is written after the data is synced and before
 //! the acknowledgement, so it is never ahead of the data.
 //!
-//! Ordinary updates are not synced, so an acknowledgement costs one disk wait, not two. They
-//! survive a killed process. After a power loss the watermark may be seconds old, which weakens the
-//! check but causes no false alarm.
+//! Ordinary updates are not synced, so an acknowledgement costs one disk wait, not two. They survive a killed process.
+//! After a power loss the watermark may be seconds old, which weakens the check but causes no false alarm.
 //!
 //! The file has two slots in separate blocks. One is written and synced on open and with each vote.
 //! The other takes all updates in between, and a power loss may damage it.
@@ -60,7 +59,7 @@ impl Watermark {
         let path = directory.join(WATERMARK_FILE);
         let file = File::create(&path)?;
         for slot in [0, 1] {
-            file.write_all_at(&encode_slot(head), slot * BLOCK_BYTES)?;
+            write_slot(&file, slot, head)?;
         }
         files::sync_file(&file, &path)
     }
@@ -113,8 +112,7 @@ impl Watermark {
     /// Records that all writes up to `head` are durable. The file itself is not synced.
     pub(super) fn confirm(&mut self, head: HeadRecord) -> io::Result<()> {
         if head != self.confirmed_head {
-            self.file
-                .write_all_at(&encode_slot(head), self.next_slot * BLOCK_BYTES)?;
+            write_slot(&self.file, self.next_slot, head)?;
             self.confirmed_head = head;
         }
         Ok(())
@@ -123,10 +121,7 @@ impl Watermark {
     /// Syncs the watermark to disk, and switches to the file's other slot so that later updates do not overwrite the
     /// synced value.
     pub(super) fn sync_and_switch_slot(&mut self) -> io::Result<()> {
-        self.file.write_all_at(
-            &encode_slot(self.confirmed_head),
-            self.next_slot * BLOCK_BYTES,
-        )?;
+        write_slot(&self.file, self.next_slot, self.confirmed_head)?;
         files::sync_data(&self.file, &self.path)?;
         self.next_slot = 1 - self.next_slot;
         Ok(())
@@ -149,10 +144,10 @@ impl Watermark {
     }
 }
 
-fn encode_slot(head: HeadRecord) -> Vec<u8> {
+fn write_slot(file: &File, slot: u64, head: HeadRecord) -> io::Result<()> {
     let mut bytes = head.to_bytes().to_vec();
     bytes.extend_from_slice(&slot_checksum(&head.to_bytes()).to_be_bytes());
-    bytes
+    file.write_all_at(&bytes, slot * BLOCK_BYTES)
 }
 
 fn slot_checksum(head: &[u8]) -> u64 {

@@ -68,9 +68,7 @@ pub trait Versioned: Serialize + DeserializeOwned {
 
     /// Decodes the output of [`Versioned::encode`], in the current or a supported older format version.
     fn decode(bytes: &[u8]) -> Result<Self, SnapshotError> {
-        let Some((version, content)) = bytes.split_first() else {
-            return Err(SnapshotError::Empty);
-        };
+        let (version, content) = bytes.split_first().ok_or(SnapshotError::Empty)?;
         if *version != Self::VERSION {
             if let Some(converted) = Self::decode_older(*version, content) {
                 return converted?.finish_decoding();

@@ -21,7 +21,7 @@ enum SimulationStep {
     SendHello(usize),
     /// The given side's pending proposals complete, so its commit index is final.
     DrainProposals(usize),
-    /// Delivers the in-flight message at index `pick`. With `again`, a duplicate stays in the network.
+    /// Delivers the in-flight message at index `pick`. With `keep_duplicate`, a duplicate stays in the network.
     Deliver { pick: usize, keep_duplicate: bool },
     /// Drops the in-flight message at this index.
     DropMessage(usize),

@@ -1,5 +1,4 @@
-//! Test machines on loopback, each with its own directory, that bootstrap a cluster or join with a
-//! token.
+//! Test machines on loopback, each with its own directory, that bootstrap a cluster or join with a token.
 
 #![expect(
     clippy::unwrap_used,

@@ -8,27 +8,23 @@ use runtime::trace::TraceContext;
 use crate::consensus::instance::RaftInstance;
 use crate::group::Group;
 use crate::network::requests::ProposeReply;
-use crate::peers::local::LocalState;
 
 /// The number of configuration commits that no other node has, if their total size has reached the limit; otherwise
 /// `None`.
-fn unreplicated_commits_at_limit<G: Group>(
-    local: &LocalState,
-    running: &RaftInstance<G>,
-) -> Option<u64> {
-    let limit = local.limits.unreplicated_config_bytes;
+fn unreplicated_commits_at_limit<G: Group>(running: &RaftInstance<G>) -> Option<u64> {
+    let limit = running.local.limits.unreplicated_config_bytes;
     running.log.unreplicated_count_at_limit(limit)?;
     // The recorded replication index may be stale: refresh it and check again.
-    running.update_replicated_index(local);
+    running.update_replicated_index();
     running.log.unreplicated_count_at_limit(limit)
 }
 
 /// Proposes `command` on the local instance. Returns `NotLeader` if that is not the leader.
 pub(crate) async fn propose_locally<G: Group>(
-    local: &LocalState,
     running: &RaftInstance<G>,
     command: G::Command,
 ) -> ProposeReply<G::Outcome> {
+    let local = &running.local;
     let Some(_entered) = running.proposal_gate.enter() else {
         return ProposeReply::Frozen;
     };
@@ -38,7 +34,7 @@ pub(crate) async fn propose_locally<G: Group>(
     }
     if G::config_size(&command).is_some()
         && running.raft.is_leader()
-        && let Some(count) = unreplicated_commits_at_limit(local, running)
+        && let Some(count) = unreplicated_commits_at_limit(running)
     {
         return ProposeReply::Done(G::history_full_outcome(count));
     }

@@ -1,5 +1,4 @@
-//! The async runtime for openraft: tokio, with two replacements that make simulations
-//! deterministic.
+//! The async runtime for openraft: tokio, with two replacements that make simulations deterministic.
 //!
 //! Election timeouts come from a seedable generator ([`set_thread_seed`]), and watch channels wake tasks in
 //! FIFO order, where tokio's order is random.
@@ -16,7 +15,6 @@ use openraft_rt_tokio::{TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, Tokio
 
 pub use rng::set_thread_seed;
 
-/// The async runtime for openraft.
 #[derive(Debug)]
 pub(crate) struct Runtime(TokioRuntime);
 

@@ -88,12 +88,8 @@ pub async fn join(
     addresses: &[SocketAddr],
     key: &MemberKey,
 ) -> Result<JoinResult, JoinError> {
-    if let Some(wanted) = &token.name
-        && wanted != name
-    {
-        return Err(JoinError::NameMismatch {
-            wanted: wanted.clone(),
-        });
+    if let Some(wanted) = token.name.clone().filter(|wanted| wanted != name) {
+        return Err(JoinError::NameMismatch { wanted });
     }
     let subject = Subject {
         cluster: token.cluster.clone(),
@@ -163,6 +159,7 @@ fn validate_reply(
     Credentials::from_pem(ca_certificate_pem.as_bytes(), pem, pem)
         .map_err(|error| error.to_string())?;
     let given = |text: String| (!text.is_empty()).then_some(text);
+    let version = reply.edition.parse::<MembershipVersion>();
     let members = reply.members.into_iter().map(parse_member);
     Ok(JoinResult {
         cluster_id: token.cluster.to_string(),
@@ -170,7 +167,7 @@ fn validate_reply(
         kind: parse_member_kind(&reply.kind)?,
         router: Name::from(reply.router),
         members: members.collect::<Result<_, _>>()?,
-        membership_version: parse_membership_version(&reply.edition)?,
+        membership_version: version.map_err(|_| "it has no membership version")?,
         timers: TimerSettings {
             rtt_ms: reply.rtt_ms,
             election_timeout_ms: reply.election_timeout_ms,
@@ -191,11 +188,6 @@ fn parse_member(from: JoinedMember) -> Result<Member, String> {
         kind: parse_member_kind(&from.kind)?,
         addresses: addresses.map_err(|_| "an address cannot be read".to_owned())?,
     })
-}
-
-fn parse_membership_version(text: &str) -> Result<MembershipVersion, String> {
-    let read = text.parse();
-    read.map_err(|_| "it has no membership version".to_owned())
 }
 
 fn parse_node_id(id: u32) -> Result<NodeId, String> {

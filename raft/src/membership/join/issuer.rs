@@ -23,7 +23,7 @@ use super::validate::ValidatedJoin;
 use crate::error::root_cause;
 use crate::handle::Control;
 use crate::membership::signer::Signer;
-use crate::membership::update::{commit_member_record, propose_members_command};
+use crate::membership::update::propose_members_command;
 use crate::network::grpc::tls::certificate_record;
 use crate::plan::{JoinApplicant, Member, TimerSettings};
 use crate::protocol::codec::{invalid_failure, refused_failure};
@@ -72,7 +72,6 @@ impl Issuer {
         Self::new(control.clone(), signer)
     }
 
-    /// The fingerprint of the CA certificate.
     pub(crate) fn ca_fingerprint(&self) -> Fingerprint {
         self.signer.authority.certificate().fingerprint()
     }
@@ -105,22 +104,18 @@ impl Issuer {
     async fn admit(&self, request: JoinRequest) -> Result<JoinReply, RpcFailure> {
         let (local, protocol) = (&self.control.local, request.protocol);
         let validated = ValidatedJoin::validate(&local.cluster_id, request)?;
-        local
-            .check_protocol(protocol)
-            .map_err(|old| refused_failure(old.to_string()))?;
+        local.check_protocol(protocol)?;
         self.wait_until_in_member_list().await?;
-        let kind = self
-            .check_token(validated.token_hash, &validated.joiner)
-            .await?;
+        let (token, joiner) = (validated.token_hash, validated.joiner);
+        let kind = self.check_token(token, &joiner).await?;
         self.check_configuration(&validated.name, kind)?;
         if kind == MemberKind::Node {
             // Fail before the token is consumed if the key is unavailable.
             self.heartbeat_key.read(&self.control.local.member.name)?;
         }
         let certificate = self.sign_certificate((&validated.name, kind), &validated.request)?;
-        let joiner = validated.joiner;
         let before = self.control.state();
-        let (kind, id, mode) = self.redeem_token(validated.token_hash, &joiner).await?;
+        let (kind, id, mode) = self.redeem_token(token, &joiner).await?;
         // On a retry, keep the certificate issued earlier. It may have left the list if the member was replaced
         // meanwhile.
         let earlier = before.members().get(id);
@@ -131,16 +126,14 @@ impl Issuer {
             name: joiner.name,
             kind,
             addresses: joiner.addresses,
-            certificates: once(certificate_record(&certificate))
-                .chain(earlier)
-                .collect(),
+            certificates: certificate_list(&certificate, earlier),
             software: validated.software,
             joined_unix_s: self.now_unix_s(),
             membership_state: MembershipState::Member,
         };
         self.commit_member(record, mode).await?;
         // Rotate the key only after the commit; until then the previous peer may remain a member.
-        let heartbeat_key = self.heartbeat_key_for((id, kind), validated.token_hash)?;
+        let heartbeat_key = self.heartbeat_key_for((id, kind), token)?;
         tracing::info!(node = %id, name = %validated.name, %kind, "member joined the cluster");
         Ok(self.join_reply((id, kind), &certificate, heartbeat_key))
     }
@@ -222,16 +215,14 @@ impl Issuer {
         request: &CertificateRequest,
     ) -> Result<Certificate, RpcFailure> {
         let state = self.control.state();
-        let record = state.members().get(id).cloned();
-        let mut record =
-            record.ok_or_else(|| refused_failure(format!("node {id} is not a member")))?;
+        let Some(mut record) = state.members().get(id).cloned() else {
+            return Err(refused_failure(format!("node {id} is not a member")));
+        };
         let name = DnsLabel::new(record.name.as_str())
             .map_err(|error| refused_failure(error.to_string()))?;
         let certificate = self.sign_certificate((&name, record.kind), request)?;
         let in_use = in_use.filter(|presented| state.members().accepts_certificate(id, *presented));
-        record.certificates = once(certificate_record(&certificate))
-            .chain(in_use)
-            .collect();
+        record.certificates = certificate_list(&certificate, in_use);
         self.commit_member(record, CertificateUpdate::Add).await?;
         Ok(certificate)
     }
@@ -243,15 +234,9 @@ impl Issuer {
     ) -> Result<Certificate, RpcFailure> {
         let local = &self.control.local;
         local.check_clocks().map_err(refused_failure)?;
-        self.signer
-            .authority
-            .sign(
-                member,
-                request,
-                self.now_unix_s(),
-                Authority::MEMBER_LIFETIME_SECS,
-            )
-            .map_err(|error| invalid_failure(root_cause(&error).to_string()))
+        let (now, lifetime) = (self.now_unix_s(), Authority::MEMBER_LIFETIME_SECS);
+        let signed = self.signer.authority.sign(member, request, now, lifetime);
+        signed.map_err(|error| invalid_failure(root_cause(&error).to_string()))
     }
 
     fn now_unix_s(&self) -> u64 {
@@ -268,13 +253,16 @@ impl Issuer {
     ) -> Result<MemberKind, RpcFailure> {
         let mut committed = self.control.watch();
         let verdict = |state: &ControlState| {
-            state
-                .members()
-                .check_redemption(hash, joiner, self.now_unix_s())
+            let now = self.now_unix_s();
+            state.members().check_redemption(hash, joiner, now)
         };
+        // Of the refusals, only a used or expired token is permanent.
         let settled = committed.wait_for(|state| match verdict(state) {
             Ok(_) => true,
-            Err(refusal) => is_permanent_refusal(&refusal),
+            Err(why) => matches!(
+                why,
+                TokenRefusal::Expired { .. } | TokenRefusal::Used { .. }
+            ),
         });
         // A timeout is not an error. Release the borrowed state before reading it again: a second borrow could deadlock
         // with a pending update.
@@ -336,10 +324,18 @@ impl Issuer {
     async fn commit_member(
         &self,
         record: MemberRecord,
-        certificates: CertificateUpdate,
+        certificate_update: CertificateUpdate,
     ) -> Result<(), RpcFailure> {
         let (id, newest) = (record.id, record.certificates.first().copied());
-        commit_member_record(&self.control, record, certificates).await?;
+        let command = MembersCommand::SetMember {
+            record,
+            certificate_update,
+            now_unix_s: self.now_unix_s(),
+        };
+        let outcome = propose_members_command(&self.control, command).await?;
+        if outcome != MembersOutcome::MemberStored {
+            return Err(refused_failure(outcome.to_string()));
+        }
         let mut committed = self.control.watch();
         let arrived = committed.wait_for(|state| {
             let record = state.members().get(id);
@@ -382,6 +378,10 @@ impl Issuer {
     }
 }
 
+fn certificate_list(new: &Certificate, old: Option<CertificateRecord>) -> Vec<CertificateRecord> {
+    once(certificate_record(new)).chain(old).collect()
+}
+
 fn to_joined_member(member: &Member) -> JoinedMember {
     JoinedMember {
         id: u32::from(member.id.0),
@@ -389,12 +389,4 @@ fn to_joined_member(member: &Member) -> JoinedMember {
         kind: member.kind.as_str().to_owned(),
         addresses: member.addresses.iter().map(ToString::to_string).collect(),
     }
-}
-
-/// Whether `refusal` is permanent, as it is for a used or expired token.
-const fn is_permanent_refusal(refusal: &TokenRefusal) -> bool {
-    matches!(
-        refusal,
-        TokenRefusal::Expired { .. } | TokenRefusal::Used { .. }
-    )
 }

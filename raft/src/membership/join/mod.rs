@@ -1,5 +1,4 @@
-//! Joining with a token: `client` sends the request, `validate` checks it, and `issuer` adds the
-//! member.
+//! Joining with a token: `client` sends the request, `validate` checks it, and `issuer` adds the member.
 
 pub(crate) mod client;
 pub(crate) mod issuer;

@@ -1,11 +1,9 @@
 //! Validates join requests before they are proposed to Raft.
 //!
-//! Any host that reaches the port can send one, so no field is used, stored or echoed unchecked.
-//! [`InvalidJoin`] lists the rules. Echoed text is truncated and escaped, because it reaches logs
-//! and terminals.
+//! Any host that reaches the port can send one, so no field is used, stored or echoed unchecked. [`InvalidJoin`] lists
+//! the rules. Echoed text is truncated and escaped, because it reaches logs and terminals.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use identity::{CertificateRequest, DnsLabel, LabelError, Secret, fingerprint};
@@ -26,14 +24,10 @@ const MAX_SOFTWARE_VERSION_LEN: usize = 64;
 /// The maximum number of characters of untrusted input that are echoed in an error or log message.
 const MAX_ECHOED_CHARS: usize = 40;
 
-/// The reason why a join request is rejected.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub(crate) enum InvalidJoin {
     #[error("this is cluster {local}, but the token is for cluster {requested}")]
-    OtherCluster {
-        local: String,
-        requested: EscapedText,
-    },
+    OtherCluster { local: String, requested: String },
     #[error(transparent)]
     TooOld(#[from] ProtocolTooOld),
     #[error("the name has {0} characters; it may have 1 to {MAX_NAME_LEN}")]
@@ -45,13 +39,13 @@ pub(crate) enum InvalidJoin {
     #[error("a member has 1 to {MAX_MEMBER_ADDRESSES} addresses, not {0}")]
     BadAddressCount(usize),
     #[error("{0} is not an address and port")]
-    NotAnAddress(EscapedText),
+    NotAnAddress(String),
     #[error("{0} is not a usable member address: it {1}")]
     UnusableAddress(SocketAddr, &'static str),
     #[error("{0} is named twice")]
     DuplicateAddress(SocketAddr),
     #[error("{0} is not a valid software version")]
-    BadSoftwareVersion(EscapedText),
+    BadSoftwareVersion(String),
 }
 
 impl From<InvalidJoin> for RpcFailure {
@@ -72,30 +66,13 @@ impl From<InvalidJoin> for RpcFailure {
     }
 }
 
-/// Untrusted text, truncated and escaped to one printable line.
-#[derive(Clone, Eq, PartialEq)]
-pub(crate) struct EscapedText(String);
-
-impl EscapedText {
-    fn new(text: &str) -> Self {
-        let mut characters = text.chars();
-        let begin: String = characters.by_ref().take(MAX_ECHOED_CHARS).collect();
-        let is_cut = characters.next().is_some();
-        let more = if is_cut { "…" } else { "" };
-        Self(format!("{begin:?}{more}"))
-    }
-}
-
-impl fmt::Display for EscapedText {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl fmt::Debug for EscapedText {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
+/// Truncates untrusted `text`, and escapes it to one printable line.
+fn escape(text: &str) -> String {
+    let mut characters = text.chars();
+    let begin: String = characters.by_ref().take(MAX_ECHOED_CHARS).collect();
+    let is_cut = characters.next().is_some();
+    let more = if is_cut { "…" } else { "" };
+    format!("{begin:?}{more}")
 }
 
 /// A join request whose fields are all well-formed.
@@ -116,7 +93,7 @@ impl ValidatedJoin {
         if request.cluster_id != cluster {
             return Err(InvalidJoin::OtherCluster {
                 local: cluster.to_owned(),
-                requested: EscapedText::new(&request.cluster_id),
+                requested: escape(&request.cluster_id),
             });
         }
         version::check_protocol_version(request.protocol, types::ClusterVersion::OLDEST)?;
@@ -129,9 +106,7 @@ impl ValidatedJoin {
         let addresses = parse_addresses(&request.addresses)?;
         let printable = |text: &str| text.chars().all(|character| character.is_ascii_graphic());
         if request.software.len() > MAX_SOFTWARE_VERSION_LEN || !printable(&request.software) {
-            return Err(InvalidJoin::BadSoftwareVersion(EscapedText::new(
-                &request.software,
-            )));
+            return Err(InvalidJoin::BadSoftwareVersion(escape(&request.software)));
         }
         let certificate_request = CertificateRequest {
             public_key: request.public_key.to_vec(),
@@ -162,7 +137,7 @@ fn parse_addresses(texts: &[String]) -> Result<Vec<SocketAddr>, InvalidJoin> {
             let parsed = (text.len() <= MAX_ADDRESS_LEN).then(|| text.parse::<SocketAddr>());
             let address = parsed
                 .and_then(Result::ok)
-                .ok_or_else(|| InvalidJoin::NotAnAddress(EscapedText::new(text)))?;
+                .ok_or_else(|| InvalidJoin::NotAnAddress(escape(text)))?;
             check_address(address).map_err(|why| InvalidJoin::UnusableAddress(address, why))?;
             if !known.insert(address) {
                 return Err(InvalidJoin::DuplicateAddress(address));

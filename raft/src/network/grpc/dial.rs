@@ -33,7 +33,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(150);
 /// through pings.
 const TCP_USER_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Connects to `member` at `address`.
 pub(super) async fn dial(
     local: &Arc<LocalState>,
     member: &Member,
@@ -176,10 +175,8 @@ fn describe_tls_error(refused: &rustls::Error) -> String {
     if let rustls::Error::InvalidMessage(_) = refused {
         return "it does not use TLS: check whether it is configured with insecure-lab".to_owned();
     }
-    format!(
-        "its certificate is refused: {}",
-        identity::explain_tls_error(refused)
-    )
+    let reason = identity::explain_tls_error(refused);
+    format!("its certificate is refused: {reason}")
 }
 
 fn unavailable_status(address: SocketAddr, reason: &str) -> Status {

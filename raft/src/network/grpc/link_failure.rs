@@ -1,8 +1,7 @@
 //! Closes a connection when the HA heartbeats report its link as down.
 //!
-//! Heartbeats detect a failed link several times faster than a request timeout, so requests move to
-//! another link sooner. Without another link the connection stays open, because only heartbeats may
-//! be affected.
+//! Heartbeats detect a failed link several times faster than a request timeout, so requests move to another link
+//! sooner. Without another link the connection stays open, because only heartbeats may be affected.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

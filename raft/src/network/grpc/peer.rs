@@ -1,9 +1,8 @@
 //! The connections to one member, with failover between its addresses.
 //!
-//! Each HA link has one address, and the last working one is tried first. A transport error closes
-//! the connection, and the next request tries the other addresses. Votes and heartbeats have their
-//! own connection so that snapshots cannot delay them. It starts on the second address, if any;
-//! other traffic starts on the first.
+//! Each HA link has one address, and the last working one is tried first. A transport error closes the connection, and
+//! the next request tries the other addresses. Votes and heartbeats have their own connection so that snapshots cannot
+//! delay them. It starts on the second address, if any; other traffic starts on the first.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -48,7 +47,6 @@ struct Connection {
     serial: u64,
     /// The renewal count of the TLS credentials with which the connection was opened.
     credentials_version: u64,
-    /// The number of consecutive requests that timed out on this connection.
     consecutive_timeouts: Arc<AtomicU32>,
     /// The time at which all addresses last failed, and the last error.
     last_connect_failure: Option<(Instant, Status)>,
@@ -123,12 +121,9 @@ impl Peer {
         connected: &ConnectionHandle,
         status: &Status,
     ) {
+        let timeouts = &connected.consecutive_timeouts;
         let merely_slow = status.code() == tonic::Code::DeadlineExceeded
-            && connected
-                .consecutive_timeouts
-                .fetch_add(1, Ordering::Relaxed)
-                + 1
-                < MAX_CONSECUTIVE_TIMEOUTS;
+            && timeouts.fetch_add(1, Ordering::Relaxed) + 1 < MAX_CONSECUTIVE_TIMEOUTS;
         if merely_slow || status.code() == tonic::Code::FailedPrecondition {
             return;
         }

@@ -4,7 +4,6 @@ use tonic::{Code, Status};
 
 use crate::protocol::transport::RpcFailure;
 
-/// Converts a failure into the gRPC status that the server returns.
 pub(crate) fn to_status(failure: RpcFailure) -> Status {
     match failure {
         RpcFailure::Refused(reason) => Status::failed_precondition(reason),
@@ -16,7 +15,6 @@ pub(crate) fn to_status(failure: RpcFailure) -> Status {
     }
 }
 
-/// Converts a gRPC status from the server or the transport into a failure.
 pub(crate) fn from_status(status: &Status) -> RpcFailure {
     let reason = status.message().to_owned();
     match status.code() {

@@ -1,8 +1,7 @@
 //! Mutual TLS between members.
 //!
-//! The handshake verifies the issuer, the dates and, on the client, the name. Each request also
-//! checks the certificate against the committed member list, so a removed member is rejected on
-//! existing connections too.
+//! The handshake verifies the issuer, the dates and, on the client, the name. Each request also checks the certificate
+//! against the committed member list, so a removed member is rejected on existing connections too.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -43,9 +42,8 @@ impl TlsContext {
         let credentials = read_credentials(files)?;
         let subject = member_subject(cluster, name);
         let named = subject.filter(|subject| credentials.certificate().is_issued_to(subject));
-        let proof = named
-            .as_ref()
-            .and_then(|it| ca_key_proof(files, &credentials, it));
+        let prove = |subject| ca_key_proof(files, &credentials, subject);
+        let proof = named.as_ref().and_then(prove);
         let credentials = credentials.with_ca_key_proof(proof);
         let credentials = credentials.map_err(|source| credentials_error(files, source))?;
         let tls = Self(Arc::new(SharedCredentials {
@@ -102,11 +100,7 @@ impl TlsContext {
     /// The name that the certificate of the member `name` must carry.
     pub(crate) fn server_name(&self, name: &Name) -> Option<ServerName<'static>> {
         let text = match &self.0.cluster {
-            Some(cluster) => Subject {
-                cluster: cluster.clone(),
-                member: DnsLabel::new(name.as_str()).ok()?,
-            }
-            .dns_name(),
+            Some(cluster) => member_subject(cluster.as_str(), name)?.dns_name(),
             None => name.to_string(),
         };
         ServerName::try_from(text).ok()
@@ -155,14 +149,13 @@ pub(crate) fn check_listed_certificate(
     }
 }
 
-fn member_subject(cluster: &str, name: &Name) -> Option<Subject> {
+pub(crate) fn member_subject(cluster: &str, name: &Name) -> Option<Subject> {
     Some(Subject {
         cluster: DnsLabel::new(cluster).ok()?,
         member: DnsLabel::new(name.as_str()).ok()?,
     })
 }
 
-/// Reads a member's CA certificate, certificate and key.
 pub(crate) fn read_credentials(files: &TlsFiles) -> Result<Credentials, StartError> {
     let read = |path: &Path| {
         runtime::files::read_bytes(path).map_err(|source| StartError::TlsFile {

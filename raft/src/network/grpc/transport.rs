@@ -114,7 +114,6 @@ impl GrpcTransport {
     }
 }
 
-/// Sends a join request to the node at `address`.
 pub(crate) async fn send_join_request(
     address: SocketAddr,
     (config, name): (Arc<rustls::ClientConfig>, ServerName<'static>),
@@ -167,9 +166,8 @@ impl Transport for GrpcTransport {
             let connected = connected.map_err(|status| from_status(&status))?;
             let mut client = connected.client.clone();
             let result = tokio::time::timeout(timeout, client.snapshot(chunks).boxed()).await;
-            finish_request(&peer, TrafficClass::Bulk, connected, timeout, result)
-                .boxed()
-                .await
+            let finishing = finish_request(&peer, TrafficClass::Bulk, connected, timeout, result);
+            finishing.boxed().await
         })
     }
 
@@ -211,9 +209,8 @@ impl StreamingTransport for GrpcTransport {
             let replies = match opened {
                 Ok(response) => response.into_inner(),
                 Err(status) => {
-                    peer.record_failure(class, &connected, &status)
-                        .boxed()
-                        .await;
+                    let recording = peer.record_failure(class, &connected, &status);
+                    recording.boxed().await;
                     return Err(from_status(&status));
                 }
             };

@@ -1,5 +1,4 @@
-//! Tracks the control group generations of this member, and which generations it accepts from
-//! others.
+//! Tracks the control group generations of this member, and which generations it accepts from others.
 
 use std::sync::atomic::Ordering;
 
@@ -10,7 +9,7 @@ use types::{MemberKind, NodeId};
 use super::LocalState;
 
 impl LocalState {
-    /// Records the number of the cluster generation that this member is in or is joining.
+    /// Records the number of the cluster generation that this member is in or is joining. Forced quorums raise it.
     pub(crate) fn set_generation(&self, generation: u64) {
         self.cluster_generation.store(generation, Ordering::Relaxed);
     }

@@ -1,5 +1,4 @@
-//! Tracks whether this member's store or incarnation is outdated, after a restore or in a cloned
-//! machine.
+//! Tracks whether this member's store or incarnation is outdated, after a restore or in a cloned machine.
 
 use std::time::Duration;
 

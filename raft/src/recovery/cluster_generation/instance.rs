@@ -25,7 +25,6 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct ControlStatePublisher {
     pub(crate) states: Arc<watch::Sender<ControlState>>,
     pub(crate) local: Arc<LocalState>,
-    /// The number of the current cluster generation.
     pub(crate) generation: u64,
 }
 
@@ -116,10 +115,9 @@ impl ControlInstance {
             return Err("the Raft instance did not shut down cleanly".to_owned());
         }
         // The state machine may still be writing a snapshot.
-        while tokio::time::timeout(SHUTDOWN_TIMEOUT, self.state_machine_dropped.closed())
-            .await
-            .is_err()
-        {
+        let dropped =
+            || tokio::time::timeout(SHUTDOWN_TIMEOUT, self.state_machine_dropped.closed());
+        while dropped().await.is_err() {
             if !is_disk_blocked() {
                 return Err("the Raft instance did not release its state".to_owned());
             }

@@ -15,14 +15,12 @@ use crate::consensus::propose::Proposer;
 use crate::group::ControlGroup;
 use crate::store::QuarantinedGeneration;
 
-/// The delay between retries of a proposal that transfers quarantined data, and between checks whether this member has
-/// caught up.
+/// The retry and poll interval while configurations from a discarded Raft log are proposed to the current one.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// The delay between attempts to transfer quarantined configurations while the list of candidate configurations is
-/// full.
+/// The retry interval for proposing configurations from a discarded Raft log while the review list is full.
 const LIST_FULL_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The result of one attempt to transfer the data of superseded cluster generations to the current one.
+/// The result of one attempt to commit the data kept from discarded control group logs (quarantine) to the current log.
 pub(super) enum HandoverOutcome {
     /// All readable quarantined data was transferred. Holds the records that this build cannot decode.
     Complete(Vec<QuarantinedGeneration>),
@@ -60,9 +58,8 @@ pub(super) async fn hand_over_quarantine(
         return HandoverOutcome::Complete(Vec::new());
     }
     for lost in &mut quarantine {
-        if let Err(CandidateListFull { count, bytes }) =
-            hand_over_generation(control, lost, winner).await
-        {
+        let result = hand_over_generation(control, lost, winner).await;
+        if let Err(CandidateListFull { count, bytes }) = result {
             tracing::error!(
                 count,
                 bytes,
@@ -76,7 +73,7 @@ pub(super) async fn hand_over_quarantine(
     HandoverOutcome::Complete(quarantine)
 }
 
-/// Error: the list of candidate configurations is full, with `count` entries of `bytes` bytes in total.
+/// Error: the list of configurations kept for an operator's review is full, with `count` entries of `bytes` in total.
 struct CandidateListFull {
     count: u64,
     bytes: u64,

@@ -12,7 +12,7 @@ pub(crate) struct ForceQuorumRequest {
     pub(crate) reply: oneshot::Sender<Result<ClusterGeneration, ForceQuorumError>>,
 }
 
-/// Another node's offer to step down in favour of this cluster generation, with the channel for the reply.
+/// The other node's offer to give up its log for this node's after both forced quorum, with the reply channel.
 pub(crate) struct StepDownOffer {
     pub(crate) request: StepDownRequest,
     pub(crate) reply: oneshot::Sender<StepDownReply>,
@@ -41,23 +41,23 @@ pub enum ForceQuorumError {
     Stopped(String),
 }
 
-/// This member's cluster generation and step-down state.
+/// The control group history (cluster generation) that this member follows, and its recovery from forced quorums.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct ClusterGenerationStatus {
-    /// The cluster generation that this member is in; `None` until it has selected one.
+    /// The control group history that this member follows; `None` until it has selected one.
     pub cluster_generation: Option<ClusterGeneration>,
     /// Whether the store is empty and the member is still looking for a cluster generation to join or bootstrap.
     pub has_empty_store: bool,
-    /// This node's rank against a competing cluster generation; `None` unless it is the leader.
+    /// What decides whose log survives if both nodes forced quorum; `None` unless this node is the leader.
     pub rank: Option<GenerationRank>,
-    /// Whether commits are frozen because this node may have to step down for another node that forced quorum.
+    /// Whether commits are refused because both nodes forced quorum, and this one may have to give up its log.
     pub is_frozen: bool,
-    /// The number of superseded cluster generations whose quarantined data is not yet transferred to the current one.
+    /// The number of control group logs that this node gave up, and whose data is not yet committed to the current log.
     pub quarantined_generations: usize,
-    /// The disk space needed to restore the most recently quarantined data.
+    /// The disk space needed to restore the data of the control group log that this node gave up last.
     pub quarantine_bytes: usize,
-    /// Whether the transfer of quarantined configurations is blocked because the list of candidate configurations is
-    /// full. An operator must drop some.
+    /// Whether configurations from a log that this node gave up cannot be committed for an operator's review, because
+    /// the list of such candidates is full. An operator must drop some.
     pub candidates_full: bool,
     /// The other voter of a two-member cluster, if it has restarted with an empty store. Its former vote is permanently
     /// lost.

@@ -38,7 +38,7 @@ pub(crate) struct SupervisorInputs {
     pub(crate) hello_replies: watch::Receiver<Vec<HelloReply>>,
 }
 
-/// Owns the control group's Raft instance, and restarts it for each cluster generation.
+/// Owns the control group's Raft instance, and restarts it on a new log after either node has forced quorum.
 pub(crate) struct ControlSupervisor {
     pub(crate) control: Proposer<ControlGroup>,
     pub(crate) journal: Journal,
@@ -106,9 +106,8 @@ impl ControlSupervisor {
             }
             // An outdated sole voter would accept proposals until its instance ends.
             if !is_outdated {
-                self.control
-                    .slot
-                    .set_instance(Some(instance.running.clone()));
+                let running = instance.running.clone();
+                self.control.slot.set_instance(Some(running));
             }
             if let Some(done) = pending_reply.take() {
                 let _caller_gone = done.send(Ok(cluster_generation));
@@ -159,7 +158,7 @@ impl ControlSupervisor {
                     let _caller_gone = request.reply.send(Err(ForceQuorumError::NoData));
                 }
                 // Dropping the step-down offer closes its reply channel, which rejects it.
-                Some(_nothing_to_say) = channels.step_down_offers.recv() => {}
+                Some(_offer) = channels.step_down_offers.recv() => {}
                 () = tokio::time::sleep(crate::recovery::bootstrap::RETRY_INTERVAL) => {}
             }
             let hello_replies = channels.hello_replies.get_and_update();
@@ -183,9 +182,8 @@ impl ControlSupervisor {
 
     async fn store_generation(&self, cluster_generation: ClusterGeneration) -> std::io::Result<()> {
         let value = crate::store::encode(&cluster_generation)?;
-        self.journal
-            .write(vec![StoreChange::Put(StoreKey::ClusterGeneration, value)])
-            .await
+        let change = StoreChange::Put(StoreKey::ClusterGeneration, value);
+        self.journal.write(vec![change]).await
     }
 
     /// Stores `quarantine`, the data of superseded cluster generations that is still to be transferred. A failure is
@@ -233,10 +231,8 @@ impl ControlSupervisor {
                     "{OUTDATED_STORE_MESSAGE}"
                 );
                 // Quarantine only a sole voter's data; the other members have everything else.
-                (
-                    current,
-                    is_sole_voter || instance.running.has_quorum_alone(),
-                )
+                let is_alone = is_sole_voter || instance.running.has_quorum_alone();
+                (current, is_alone)
             }
             GenerationEnd::StepDown(to) => {
                 tracing::warn!(from = %current, %to, "stepping down; data that only this node has is quarantined");
@@ -275,22 +271,18 @@ impl ControlSupervisor {
         // A member that never voted holds at most a prefix of the leader's log, so its quarantined data takes
         // precedence.
         let may_have_voted = instance.running.may_have_voted();
-        let held = self.shut_down_instance(instance).await?;
-        let held = match quarantine.pop_if(|last| !may_have_voted && last.decode_state().is_some())
-        {
-            Some(last) => {
-                let unreadable = "cannot read this node's quarantined data";
-                held.restore_quarantined(&last).ok_or(unreadable)?
-            }
-            None => held,
-        };
+        let mut held = self.shut_down_instance(instance).await?;
+        let last = quarantine.pop_if(|last| !may_have_voted && last.decode_state().is_some());
+        if let Some(last) = last {
+            let unreadable = "cannot read this node's quarantined data";
+            held = held.restore_quarantined(&last).ok_or(unreadable)?;
+        }
         let forced_quorum = self.forced_quorum_record(&request, cluster_generation, &held);
         let local = &self.control.local;
         let transition = held.force_quorum(member, local.incarnation, &forced_quorum, quarantine);
         // `None` is not expected: the request is rejected earlier if this node has no data.
-        let transition = transition
-            .transpose()
-            .ok_or("no data to force quorum with")?;
+        let no_data = "no data to force quorum with";
+        let transition = transition.transpose().ok_or(no_data)?;
         let recovered = self.write_transition(transition).await?;
         let founded = forced_quorum.cluster_generation;
         local.record_generation_change((founded, true), founded);
@@ -320,10 +312,8 @@ impl ControlSupervisor {
         let local = &self.control.local;
         let (cluster_generation, id) = (instance.cluster_generation, instance.running.id);
         let was_initialized = instance.running.is_initialized();
-        let clock = local.clock;
-        let held = instance
-            .shut_down(|| self.storage.get().fault(clock.now()).is_some())
-            .await?;
+        let is_disk_blocked = || self.storage.get().fault(local.clock.now()).is_some();
+        let held = instance.shut_down(is_disk_blocked).await?;
         // Entries may have arrived and been acknowledged just before the shutdown.
         if (was_initialized || !held.is_empty()) && id.incarnation == local.incarnation {
             local.record_left_generation(cluster_generation);
@@ -338,19 +328,13 @@ impl ControlSupervisor {
         held: &StoppedInstanceData,
     ) -> ForcedQuorum {
         let local = &self.control.local;
-        let next = cluster_generation.next(local.member.id, local.incarnation);
         // Skip past any generation whose data the other node has lost, because it joins no earlier one.
-        let lost = ClusterGeneration {
-            generation: local.lost_generation(),
+        let latest = ClusterGeneration {
+            generation: cluster_generation.generation.max(local.lost_generation()),
             ..cluster_generation
         };
-        let next = if lost.generation >= next.generation {
-            lost.next(local.member.id, local.incarnation)
-        } else {
-            next
-        };
         ForcedQuorum {
-            cluster_generation: next,
+            cluster_generation: latest.next(local.member.id, local.incarnation),
             reason: request.reason,
             requested_by: request.requested_by.clone(),
             at_unix_ms: local.clock.unix_millis(),

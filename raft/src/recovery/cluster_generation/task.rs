@@ -40,11 +40,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long to wait for all members listed in `node.toml`, before that list is overridden by an older one from the log.
 const MEMBER_LIST_GRACE_PERIOD: Duration = Duration::from_mins(1);
 
-/// The reason why this member leaves its cluster generation.
+/// The reason why this member ends its control group instance and leaves that log (its cluster generation).
 pub(super) enum GenerationEnd {
     /// This node forces quorum and continues as the sole voter.
     ForceQuorum(ForceQuorumRequest),
-    /// This member steps down and joins the given cluster generation. Its data is quarantined.
+    /// This member gives up its log and joins the given, winning one. Its own data is set aside (quarantined).
     StepDown(ClusterGeneration),
     /// This member has no data of the cluster generation that it was joining, and joins the given generation instead.
     SwitchGeneration(ClusterGeneration),
@@ -62,20 +62,20 @@ enum Wakeup {
     ProposalsDrained(OwnedRwLockWriteGuard<()>),
     StepDownEvent(Event),
     HandedOver(HandoverOutcome),
-    /// Retry the transfer of quarantined configurations, because the list of candidate configurations may have space
-    /// again.
+    /// Retry committing the configurations of a given-up log, because the operator's review list may have space again.
     RetryHandover,
 }
 
 type PendingWork<'a> = FuturesUnordered<BoxFuture<'a, Wakeup>>;
 
-/// The event loop of one cluster generation.
+/// The control group's event loop for one cluster generation, that is, until a forced quorum replaces its log.
 pub(super) struct ClusterGenerationTask<'a> {
     supervisor: &'a ControlSupervisor,
     running: RaftInstance<ControlGroup>,
     cluster_generation: ClusterGeneration,
     step_down_machine: StepDownMachine,
-    /// The retained data of superseded cluster generations that must still be transferred to the current one.
+    /// The data kept from control group logs that this member gave up, which must still be committed to the current
+    /// log.
     quarantine: Vec<QuarantinedGeneration>,
     /// The lock guard that blocks new proposals while commits are frozen before a possible step-down.
     gate_guard: Option<OwnedRwLockWriteGuard<()>>,
@@ -87,7 +87,7 @@ pub(super) struct ClusterGenerationTask<'a> {
     started_at: Instant,
     /// The members seen in this cluster generation since the task started.
     seen_members: BTreeSet<MemberId>,
-    /// Quarantined data that a newer build wrote and this one cannot decode. It stays on disk for that build.
+    /// Data of given-up logs that a newer build wrote and this one cannot decode. It stays on disk for that build.
     unreadable_quarantine: Vec<QuarantinedGeneration>,
 }
 
@@ -98,18 +98,15 @@ impl<'a> ClusterGenerationTask<'a> {
         quarantine: Vec<QuarantinedGeneration>,
     ) -> Self {
         let local = &supervisor.control.local;
+        let (name, generation) = (local.member.name.clone(), instance.cluster_generation);
         // Higher than every request ID of this node's earlier incarnations and earlier cluster generations.
         let first_request_id = (u64::from(local.incarnation.0) << 32)
-            | (instance.cluster_generation.generation & u64::from(u16::MAX)) << 16;
+            | (generation.generation & u64::from(u16::MAX)) << 16;
         Self {
             supervisor,
             running: instance.running.clone(),
             cluster_generation: instance.cluster_generation,
-            step_down_machine: StepDownMachine::new(
-                local.member.name.clone(),
-                instance.cluster_generation,
-                first_request_id,
-            ),
+            step_down_machine: StepDownMachine::new(name, generation, first_request_id),
             quarantine,
             gate_guard: None,
             pending_offer: None,
@@ -121,7 +118,6 @@ impl<'a> ClusterGenerationTask<'a> {
         }
     }
 
-    /// Consumes the task, and returns the quarantined data that was not handed over.
     pub(super) fn into_quarantine(mut self) -> Vec<QuarantinedGeneration> {
         self.unreadable_quarantine.append(&mut self.quarantine);
         self.unreadable_quarantine
@@ -164,7 +160,7 @@ impl<'a> ClusterGenerationTask<'a> {
         }
     }
 
-    /// Whether the running instance's store was initialized by the current incarnation.
+    /// Whether this process initialized the store of the running Raft instance.
     fn has_fresh_store(&self) -> bool {
         self.running.id.incarnation == self.supervisor.control.local.incarnation
     }
@@ -197,16 +193,14 @@ impl<'a> ClusterGenerationTask<'a> {
 
     /// Publishes the generation status for operators and for hello replies.
     fn publish_status(&self) {
+        let newest = self.quarantine.last();
         let view = ClusterGenerationStatus {
             cluster_generation: Some(self.cluster_generation),
             has_empty_store: false,
             rank: self.step_down_machine.rank(),
             is_frozen: self.step_down_machine.is_frozen(),
             quarantined_generations: self.quarantine.len(),
-            quarantine_bytes: self
-                .quarantine
-                .last()
-                .map_or(0, QuarantinedGeneration::restore_size_bytes),
+            quarantine_bytes: newest.map_or(0, QuarantinedGeneration::restore_size_bytes),
             candidates_full: self.candidates_full,
             lost_voter: self.lost_voter,
         };
@@ -241,10 +235,8 @@ impl<'a> ClusterGenerationTask<'a> {
     /// Whether this node has data to force quorum with: an initialized log, or the data that it quarantined when it
     /// stepped down.
     fn has_data(&self) -> bool {
-        let kept = self
-            .quarantine
-            .last()
-            .and_then(QuarantinedGeneration::decode_state);
+        let newest = self.quarantine.last();
+        let kept = newest.and_then(QuarantinedGeneration::decode_state);
         self.running.is_initialized() || kept.is_some()
     }
 
@@ -267,8 +259,7 @@ impl<'a> ClusterGenerationTask<'a> {
             }
             Wakeup::Tick => {
                 work.push(self.next_tick());
-                self.running
-                    .update_replicated_index(&self.supervisor.control.local);
+                self.running.update_replicated_index();
                 let committed = self.leader_commit_index();
                 committed.inspect(|committed| self.correct_membership_version(*committed));
                 self.handle_event(Event::CommitIndex(committed), work)
@@ -294,10 +285,8 @@ impl<'a> ClusterGenerationTask<'a> {
             Wakeup::HandedOver(HandoverOutcome::Complete(unreadable)) => {
                 self.candidates_full = false;
                 self.quarantine.clear();
+                let stored = self.supervisor.store_quarantine(&unreadable);
                 self.unreadable_quarantine = unreadable;
-                let stored = self
-                    .supervisor
-                    .store_quarantine(&self.unreadable_quarantine);
                 work.push(Box::pin(async move {
                     stored.await;
                     std::future::pending().await
@@ -397,9 +386,8 @@ impl<'a> ClusterGenerationTask<'a> {
                 }
                 Action::SendRequest(request) => self.start_step_down_request(request, work),
                 Action::SendReply { request_id, reply } => {
-                    if let Some((_, sender)) =
-                        self.pending_offer.take_if(|(id, _)| *id == request_id)
-                    {
+                    let offer = self.pending_offer.take_if(|(id, _)| *id == request_id);
+                    if let Some((_, sender)) = offer {
                         // The requester may have stopped waiting; it retries.
                         let _caller_gone = sender.send(reply);
                     }

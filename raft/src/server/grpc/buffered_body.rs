@@ -101,7 +101,6 @@ struct MessageAssembler {
     /// The bytes of an incomplete message. They are copied, because each small chunk would otherwise keep its whole
     /// receive buffer alive.
     partial_message: BytesMut,
-    /// Complete messages that wait to be delivered.
     complete_messages: VecDeque<Bytes>,
 }
 

@@ -1,8 +1,7 @@
 //! Limits connections per source address and in total.
 //!
-//! The HA network is not always private, and idle connections use descriptors that peers need. Each
-//! address gets a few slots, unauthenticated clients share a bounded number, and a client that
-//! sends nothing is disconnected.
+//! The HA network is not always private, and idle connections use descriptors that peers need. Each address gets a few
+//! slots, unauthenticated clients share a bounded number, and a client that sends nothing is disconnected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -98,11 +97,8 @@ impl ConnectionLimiter {
     fn try_admit(self: &Arc<Self>, source_ip: IpAddr) -> Option<ConnectionPermit> {
         let members = (self.member_addresses)();
         let mut open = self.open.lock();
-        let own = open
-            .by_id
-            .values()
-            .filter(|it| it.source_ip == source_ip)
-            .count();
+        let connections = open.by_id.values();
+        let own = connections.filter(|it| it.source_ip == source_ip).count();
         let is_admitted = own < MAX_CONNECTIONS_PER_IP
             && (members.contains(&source_ip) || open.find_slot(&members, source_ip, false));
         if !is_admitted {
@@ -168,12 +164,8 @@ impl OpenConnections {
             return true;
         }
         let own = source_network(from);
-        let near = slots
-            .iter()
-            .filter(|(_, address)| source_network(*address) == own);
-        let networks = slots
-            .iter()
-            .map(|(number, address)| (*number, source_network(*address)));
+        let near = slots.iter().filter(|(_, ip)| source_network(*ip) == own);
+        let networks = slots.iter().map(|(id, ip)| (*id, source_network(*ip)));
         let victim = oldest_of_busiest_source(networks, own)
             .or_else(|| oldest_of_busiest_source(near.copied(), from))
             .and_then(|number| self.by_id.remove(&number));

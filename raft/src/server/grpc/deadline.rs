@@ -1,7 +1,6 @@
 //! Limits the duration of connections from non-members.
 //!
-//! Joining, or learning of a removal, takes seconds. A longer connection would hold a slot that the
-//! next join needs.
+//! Joining, or learning of a removal, takes seconds. A longer connection would hold a slot that the next join needs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +14,6 @@ use crate::peers::local::LocalState;
 /// The lifetime limit of a non-member's connection. It exceeds the timeout of a join request.
 const NON_MEMBER_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The credentials that a client presented.
 pub(super) struct ClientIdentity {
     local: Arc<LocalState>,
     certificate: Option<CertificateRecord>,

@@ -44,7 +44,6 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// An accepted TLS connection. It closes when its slot is evicted, or when a non-member's time limit expires.
 type TlsConnection = Cancellable<TlsStream<Cancellable<AdmittedStream>>>;
 
-/// Serves gRPC on all `listeners` until shutdown.
 pub(crate) async fn serve_grpc(
     service: GrpcService,
     listeners: Vec<TcpListener>,

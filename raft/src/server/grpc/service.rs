@@ -87,10 +87,8 @@ impl GrpcService {
             let message = message.map_err(|e| from_status(&e))?;
             service.recheck_certificate(&checked).map(|()| message)
         });
-        let replies = self
-            .server
-            .handle_appends(first, rest.boxed())
-            .map_err(to_status)?;
+        let replies = self.server.handle_appends(first, rest.boxed());
+        let replies = replies.map_err(to_status)?;
         Ok(replies.map(|reply| reply.map_err(to_status)).boxed())
     }
 
@@ -115,10 +113,7 @@ impl GrpcService {
 
     fn member_by_id(&self, source: u32) -> Result<Member, Status> {
         let node = NodeId(u8::try_from(source).unwrap_or_default());
-        let known = self.server.local.roster.current().get(node).cloned();
-        known.ok_or_else(|| {
-            Status::unauthenticated(format!("node {node} is not a member of this cluster"))
-        })
+        self.server.member(node).map_err(to_status)
     }
 
     fn issuer(&self) -> Result<&Issuer, Status> {
@@ -164,9 +159,8 @@ impl Peering for GrpcService {
     ) -> Result<Response<Reply>, Status> {
         let first = first_message(&mut request).await?;
         self.authenticate(&request, first.header.as_ref())?;
-        let rest = request
-            .into_inner()
-            .map(|chunk| chunk.map_err(|e| from_status(&e)));
+        let chunks = request.into_inner();
+        let rest = chunks.map(|chunk| chunk.map_err(|e| from_status(&e)));
         let reply = self.server.handle_snapshot(first, rest.boxed()).await;
         reply.map(Response::new).map_err(to_status)
     }
@@ -199,9 +193,8 @@ impl Peering for GrpcService {
         } = request.into_inner();
         let trace = crate::peers::traces::received_trace(trace.as_ref()).unwrap_or_default();
         let answer = local.rpc_handler.respond(question, trace).await;
-        answer
-            .map(|answer| Response::new(ConsultReply { answer }))
-            .map_err(to_status)
+        let answer = answer.map_err(to_status)?;
+        Ok(Response::new(ConsultReply { answer }))
     }
 }
 
@@ -216,12 +209,9 @@ impl Admission for GrpcService {
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewReply>, Status> {
         let issuer = self.issuer()?;
         let member = self.member_by_id(request.get_ref().source)?;
-        let AuthenticatedSender {
-            sender,
-            certificate,
-        } = self.check_member(&request, member)?;
-        let reply = issuer.renew((sender.id, certificate), request.into_inner());
-        let reply = reply.await;
+        let checked = self.check_member(&request, member)?;
+        let sender = (checked.sender.id, checked.certificate);
+        let reply = issuer.renew(sender, request.into_inner()).await;
         reply.map(Response::new).map_err(to_status)
     }
 }

@@ -66,7 +66,6 @@ fn bind_unassigned(address: SocketAddr, error: io::Error) -> io::Result<std::net
     Ok(socket.into())
 }
 
-/// Registers bound listeners with the current tokio runtime.
 pub(crate) fn to_tokio_listeners(
     listeners: Vec<std::net::TcpListener>,
 ) -> Result<Vec<TcpListener>, StartError> {

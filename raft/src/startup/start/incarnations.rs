@@ -1,5 +1,4 @@
-//! Determines this member's earlier incarnations at startup, and whether its store may have been
-//! rolled back.
+//! Determines this member's earlier incarnations at startup, and whether its store may have been rolled back.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,14 +20,15 @@ use crate::store::{SuspectedRollback, last_incarnation, next_incarnation};
 /// shorter timeout.
 const FIRST_START_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// This member's incarnations as known at startup.
+/// This member's incarnations (numbers of its process runs) as known at startup.
 pub(super) struct StartupIncarnations {
-    /// The newest earlier incarnation, according to the data directory and the other nodes.
+    /// The newest earlier incarnation (process run) of this member, according to the data directory and the other
+    /// nodes.
     pub(super) newest_earlier: Option<Incarnation>,
-    /// The newest incarnation that voted or published sessions, according to the other nodes.
+    /// This member's newest incarnation (process run) that voted or published sessions, according to the other nodes.
     pub(super) last_active: Option<Incarnation>,
     pub(super) current: Incarnation,
-    /// Whether no other node could report on earlier incarnations.
+    /// Whether no other node could report on the earlier runs of this member's process.
     pub(super) is_isolated: bool,
 }
 
@@ -36,13 +36,13 @@ pub(super) struct StartupIncarnations {
 pub(super) async fn determine_incarnations(
     plan: &ClusterPlan,
     provisional: &Arc<LocalState>,
-    secured: Option<&TlsSetup>,
+    tls_setup: Option<&TlsSetup>,
 ) -> Result<StartupIncarnations, StartError> {
     let unusable = |source| data_dir_error(plan, source);
     let recorded = last_incarnation(&plan.data_dir).map_err(unusable)?;
     let used = last_incarnation(&control_store_path(plan)).map_err(unusable)?;
     let timeout = recorded.map_or(FIRST_START_QUERY_TIMEOUT, |_| QUICK_RPC_TIMEOUT);
-    let tls = secured.map(|secured| &secured.tls);
+    let tls = tls_setup.map(|tls_setup| &tls_setup.tls);
     let peers: SharedTransport = Arc::new(GrpcTransport::new(provisional, tls));
     let reported = query_incarnations(provisional, &peers, timeout).await;
     let now = provisional.clock.unix_millis() / 1_000;

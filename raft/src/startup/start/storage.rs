@@ -82,11 +82,11 @@ impl StoreOpener {
         let (mut store, mut recovered) =
             open_or_replace(path, self.kind, incarnation, !self.is_restorable)?;
         // Once the store records this incarnation, the next start could no longer detect that it was outdated.
-        if let Some(founded) = recovered.owner
+        if let Some(owner) = recovered.owner
             && local.store_is_behind
             && recovered.is_sole_voter(local.member.id)
         {
-            mark_outdated(path, founded).map_err(unusable)?;
+            mark_outdated(path, owner).map_err(unusable)?;
         }
         // In this order: see `store::incarnation`.
         record_incarnation(path, incarnation)

@@ -21,10 +21,8 @@ pub(super) struct RawChange {
     pub(super) value: Option<Vec<u8>>,
 }
 
-/// A raw key and its value, as a storage engine holds them.
 pub(super) type KeyValuePair = (Vec<u8>, Vec<u8>);
 
-/// The reason why a storage engine operation failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum EngineError {
     /// The engine's files are corrupt.
@@ -62,7 +60,6 @@ impl From<io::Error> for EngineError {
 pub(super) trait Engine: Debug + Send {
     /// Applies all `changes` atomically, without syncing. Values are never empty.
     fn apply(&mut self, changes: &[RawChange]) -> Result<(), EngineError>;
-    /// Syncs all applied changes to disk.
     fn sync(&mut self) -> Result<(), EngineError>;
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError>;
     /// All records, in ascending key order.

@@ -1,7 +1,6 @@
 //! The redb engine: one file of copy-on-write pages.
 //!
-//! A write is a non-durable transaction. A sync is an empty durable transaction, which persists all
-//! earlier ones.
+//! A write is a non-durable transaction. A sync is an empty durable transaction, which persists all earlier ones.
 
 use std::fs::File;
 use std::io;
@@ -15,7 +14,6 @@ use redb::{
 use super::{Engine, EngineError, KeyValuePair, RawChange};
 use crate::store::files;
 
-/// The name of redb's data file in the store directory.
 pub(super) const DATA_FILE: &str = "redb";
 const CONTROL_TABLE: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("control");
 /// The page cache size. Only a few hundred kilobytes are live; redb's default is a gigabyte.
@@ -76,9 +74,8 @@ impl Engine for RedbEngine {
     fn scan(&self) -> Result<Vec<KeyValuePair>, EngineError> {
         let table = self.db.begin_read().map_err(from_redb)?;
         let table = table.open_table(CONTROL_TABLE).map_err(from_redb)?;
-        table
-            .iter()
-            .map_err(from_redb)?
+        let pairs = table.iter().map_err(from_redb)?;
+        pairs
             .map(|pair| {
                 let (key, value) = pair.map_err(from_redb)?;
                 Ok((key.value().to_vec(), value.value().to_vec()))

@@ -14,7 +14,6 @@ use std::time::Duration;
 use super::{Engine, EngineError, KeyValuePair, RawChange};
 use crate::store::files;
 
-/// The name of sled's data file in the store directory.
 pub(super) const DATA_FILE: &str = "db";
 const TREE_NAME: &[u8] = b"control";
 /// The page cache size. The log and the snapshot are in memory anyway, so only writes use the cache.
@@ -92,10 +91,7 @@ impl Engine for SledEngine {
         let mut batch = sled::Batch::default();
         for RawChange { key, value } in changes {
             let mut count = 0;
-            for part in value
-                .iter()
-                .flat_map(|value| value.chunks(VALUE_PART_BYTES))
-            {
+            for part in value.iter().flat_map(|it| it.chunks(VALUE_PART_BYTES)) {
                 batch.insert(part_key(key, count), part);
                 count = count.checked_add(1).ok_or_else(value_too_large_error)?;
             }
@@ -150,9 +146,7 @@ impl Engine for SledEngine {
 }
 
 fn part_key(key: &[u8], number: u16) -> Vec<u8> {
-    let mut key = key.to_vec();
-    key.extend_from_slice(&number.to_be_bytes());
-    key
+    [key, number.to_be_bytes().as_slice()].concat()
 }
 
 fn split_part_key(key: &[u8]) -> Result<(Vec<u8>, u16), EngineError> {
@@ -167,10 +161,8 @@ fn missing_part_error() -> EngineError {
 }
 
 fn value_too_large_error() -> EngineError {
-    EngineError::Io(io::Error::new(
-        io::ErrorKind::InvalidInput,
-        "a value has too many parts",
-    ))
+    let reason = "a value has too many parts";
+    EngineError::Io(io::Error::new(io::ErrorKind::InvalidInput, reason))
 }
 
 fn from_sled(error: sled::Error) -> EngineError {

@@ -12,8 +12,7 @@
 //!
 //! # Full or unwritable disk
 //!
-//! A write that the disk refuses is retried every second, and later writes wait
-//! behind it. The effects on Raft are:
+//! A write that the disk refuses is retried every second, and later writes wait behind it. The effects on Raft are:
 //!
 //! - An unsynced entry is not acknowledged. A leader does not count itself, but keeps sending
 //!   entries and heartbeats, and commits and applies what the others acknowledge. A follower does
@@ -35,7 +34,7 @@ use runtime::{Clock, Shutdown, watch};
 use tokio::sync::mpsc;
 use types::Instant;
 
-use super::{OpaqueWriteJob, WriteJob};
+use super::WriteJob;
 use crate::error::StoreError;
 use crate::store::health::{BlockedWrite, StorageHealth};
 use crate::store::keyspace::{KvStore, StoreChange};
@@ -49,7 +48,6 @@ const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum interval between checks whether to compact the store. Compaction blocks all writes.
 const COMPACTION_INTERVAL: Duration = Duration::from_mins(3);
 
-/// Sends a tick to the storage loop every `TICK_INTERVAL`, until shutdown.
 pub(super) async fn send_ticks(ticks: mpsc::Sender<()>, mut shutdown: Shutdown) {
     loop {
         // Cancel safe: both only wait.
@@ -67,7 +65,7 @@ pub(super) async fn send_ticks(ticks: mpsc::Sender<()>, mut shutdown: Shutdown) 
 /// The storage loop, which owns the store and performs all queued writes.
 pub(super) struct StoreWriter<S> {
     store: S,
-    queue: mpsc::Receiver<Box<OpaqueWriteJob>>,
+    queue: mpsc::Receiver<WriteJob>,
     ticks: mpsc::Receiver<()>,
     clock: Clock,
     health: watch::Sender<StorageHealth>,
@@ -77,7 +75,6 @@ pub(super) struct StoreWriter<S> {
     /// Whether records were deleted since the last compaction check.
     has_deletions: bool,
     compacted_at: Instant,
-    /// Whether anything was written since the last tick.
     wrote_since_tick: bool,
     has_unsynced_writes: bool,
 }
@@ -85,7 +82,7 @@ pub(super) struct StoreWriter<S> {
 impl<S: KvStore> StoreWriter<S> {
     pub(super) fn new(
         store: S,
-        queue: mpsc::Receiver<Box<OpaqueWriteJob>>,
+        queue: mpsc::Receiver<WriteJob>,
         ticks: mpsc::Receiver<()>,
         clock: Clock,
         health: watch::Sender<StorageHealth>,
@@ -123,7 +120,7 @@ impl<S: KvStore> StoreWriter<S> {
                 }
                 job = self.queue.recv() => match job {
                     Some(first) => {
-                        self.process_jobs(first.0).await;
+                        self.process_jobs(first).await;
                         self.sync_if_idle().await;
                     }
                     None => return,
@@ -138,7 +135,7 @@ impl<S: KvStore> StoreWriter<S> {
         while jobs.len() < MAX_JOBS_PER_SYNC
             && let Ok(next) = self.queue.try_recv()
         {
-            jobs.push(next.0);
+            jobs.push(next);
         }
         self.set_writing_since(Some(self.clock.now()));
         let outcome = if let Some(text) = &self.permanent_failure {
@@ -148,10 +145,8 @@ impl<S: KvStore> StoreWriter<S> {
             written.map_err(|error| self.mark_broken(&error))
         };
         self.set_writing_since(None);
-        for job in jobs {
-            if let Some(done) = job.on_done {
-                done(outcome.clone().map_err(io::Error::other));
-            }
+        for done in jobs.into_iter().filter_map(|job| job.on_done) {
+            done(outcome.clone().map_err(io::Error::other));
         }
     }
 
@@ -193,9 +188,8 @@ impl<S: KvStore> StoreWriter<S> {
         self.retry_while_disk_refuses(|store| store.write(&changes))
             .await?;
         self.wrote_since_tick = true;
-        self.has_deletions |= changes
-            .iter()
-            .any(|change| matches!(change, StoreChange::Delete(_)));
+        let is_deletion = |change: &StoreChange| matches!(change, StoreChange::Delete(_));
+        self.has_deletions |= changes.iter().any(is_deletion);
         self.has_unsynced_writes = true;
         if jobs.iter().any(|job| job.on_done.is_some()) {
             self.sync().await?;
@@ -310,11 +304,8 @@ impl<S: KvStore> StoreWriter<S> {
 
     fn publish_health(&mut self, blocked: Option<BlockedWrite>) {
         self.space_checked_at = self.clock.now();
-        let headroom = self
-            .store
-            .headroom()
-            .inspect_err(|error| tracing::debug!(%error, "cannot determine free disk space"))
-            .ok();
+        let log = |error: &StoreError| tracing::debug!(%error, "cannot determine free disk space");
+        let headroom = self.store.headroom().inspect_err(log).ok();
         self.health.send_modify(|health| {
             health.headroom = headroom;
             health.blocked_write = blocked;
@@ -355,12 +346,8 @@ const fn is_transient(error: &StoreError) -> bool {
 
 /// Formats `error` and its sources as one line, because openraft passes it on as text.
 fn format_error_chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(inner) = cause {
-        text.push_str(": ");
-        text.push_str(&inner.to_string());
-        cause = inner.source();
+    match error.source() {
+        Some(source) => format!("{error}: {}", format_error_chain(source)),
+        None => error.to_string(),
     }
-    text
 }

@@ -5,9 +5,9 @@ use std::io;
 use openraft::entry::RaftEntry;
 use raft_state::{ClusterGeneration, Incarnation};
 
-use super::{Log, QuarantinedGeneration, StoredSnapshot};
+use super::{Log, QuarantinedGeneration, StoredSnapshot, snapshot_last_log_id};
 use crate::error::{StoreError, UnsupportedFormat};
-use crate::group::{Group, LogId};
+use crate::group::Group;
 use crate::store::codec::{decode, encode};
 use crate::store::keyspace::{KvStore, StoreChange, StoreKey};
 use crate::store::layout;
@@ -22,7 +22,7 @@ pub(crate) struct StoreContent<G: Group> {
     pub(crate) owner: Option<Incarnation>,
     /// The store's cluster generation; `None` in a new store, or one from a release that recorded none.
     pub(crate) cluster_generation: Option<ClusterGeneration>,
-    /// The quarantined data of superseded cluster generations.
+    /// The data kept from control group logs that this member gave up for another node's.
     pub(crate) quarantine: Vec<QuarantinedGeneration>,
 }
 
@@ -65,13 +65,10 @@ impl<G: Group> StoreContent<G> {
             log.entries.insert(index, entry);
             next += 1;
         }
-        let covered = snapshot
-            .as_ref()
-            .and_then(|(meta, _)| meta.last_log_id.as_ref());
-        if covered.map(LogId::<G>::index) < log.purged.as_ref().map(LogId::<G>::index) {
-            return Err(
-                store.damaged_error("purged entries are not covered by a snapshot".to_owned())
-            );
+        let covered = snapshot_last_log_id::<G>(snapshot.as_ref());
+        if covered.map(|id| id.index()) < log.purged.map(|id| id.index()) {
+            let reason = "purged entries are not covered by a snapshot";
+            return Err(store.damaged_error(reason.to_owned()));
         }
         Ok(Self {
             log,
@@ -121,12 +118,8 @@ pub(super) fn read_record<T: serde::de::DeserializeOwned>(
     store: &impl KvStore,
     key: StoreKey,
 ) -> Result<Option<T>, StoreError> {
-    store
-        .get(key)?
-        .map(|bytes| {
-            decode(&bytes).map_err(|error| decode_error(store, &format!("{key:?}"), &error))
-        })
-        .transpose()
+    let decoded = store.get(key)?.map(|bytes| decode(&bytes)).transpose();
+    decoded.map_err(|error| decode_error(store, &format!("{key:?}"), &error))
 }
 
 /// The error for an intact record that does not decode: it is either from a newer build or damaged.

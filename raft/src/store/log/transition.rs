@@ -25,7 +25,7 @@ use crate::store::layout::{encode_log_id, encode_vote};
 
 type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, u64>;
 
-/// The data that a node retains from a superseded cluster generation.
+/// The data that a node keeps from a control group log (cluster generation) that it gave up for the other node's.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) struct QuarantinedGeneration {
     pub(crate) cluster_generation: ClusterGeneration,
@@ -60,7 +60,7 @@ pub(crate) fn quarantine_change(quarantine: &[QuarantinedGeneration]) -> io::Res
     Ok(StoreChange::Put(StoreKey::Quarantine, encode(&quarantine)?))
 }
 
-/// The configurations quarantined in a control group's `store` that still wait to be handed over.
+/// The configurations in `store` that come from a given-up Raft log, and are not yet committed to the current one.
 pub fn quarantined_configurations(store: &impl KvStore) -> Result<Vec<ConfigRecord>, StoreError> {
     let quarantine: Option<Vec<QuarantinedGeneration>> =
         super::read_record(store, StoreKey::Quarantine)?;
@@ -186,7 +186,6 @@ pub(crate) struct StoppedInstanceData {
 pub(crate) type StoreTransition = (Vec<StoreChange>, StoreContent<ControlGroup>);
 
 impl StoppedInstanceData {
-    /// Captures the `snapshot` and `log` of an instance that has been shut down.
     pub(crate) fn capture(
         snapshot: Option<StoredSnapshot<ControlGroup>>,
         log: &LogStore<ControlGroup>,
@@ -204,13 +203,8 @@ impl StoppedInstanceData {
         use openraft::vote::RaftLeaderIdExt;
         let state = quarantined.decode_state()?;
         // Keep the history as retained entries too: new commits evict its oldest records, and no log holds them.
-        let history = state.history().iter();
-        let commits: Vec<_> = quarantined
-            .evicted_configs
-            .iter()
-            .chain(history)
-            .cloned()
-            .collect();
+        let mut commits = quarantined.evicted_configs.clone();
+        commits.extend(state.history().iter().cloned());
         // The quarantined log's position is meaningless in the new generation. Any initial log ID below every vote will
         // do.
         let index = u64::try_from(commits.len()).ok()?.saturating_add(1);
@@ -237,11 +231,6 @@ impl StoppedInstanceData {
         state_at_index(self.snapshot.as_ref(), &self.log, Some(u64::MAX))
     }
 
-    /// The configurations in the log that have dropped out of the history of `state`.
-    fn evicted_configs(&self, state: &ControlState) -> Vec<ConfigRecord> {
-        raft_state::evicted_configs(self.log.commands(), state.history())
-    }
-
     /// The last revision known to be committed, which every later state of this cluster generation contains. For
     /// restored quarantine data it is the revision at its last forced quorum, since other nodes may lack anything
     /// later.
@@ -255,7 +244,6 @@ impl StoppedInstanceData {
         state_at_index(self.snapshot.as_ref(), &self.log, upto).revision()
     }
 
-    /// Whether there is no log entry and no snapshot.
     pub(crate) fn is_empty(&self) -> bool {
         self.last_log_id().is_none()
     }
@@ -339,16 +327,14 @@ impl StoppedInstanceData {
             let state = self.state_with_whole_log();
             quarantine.push(QuarantinedGeneration {
                 cluster_generation,
-                evicted_configs: self.evicted_configs(&state),
+                evicted_configs: raft_state::evicted_configs(self.log.commands(), state.history()),
                 handed_over: BTreeSet::new(),
                 state: state.encode().map_err(io::Error::other)?,
             });
             changes.push(quarantine_change(&quarantine)?);
         }
-        changes.push(StoreChange::Put(
-            StoreKey::OwnerIncarnation,
-            encode(&member.incarnation)?,
-        ));
+        let owner = encode(&member.incarnation)?;
+        changes.push(StoreChange::Put(StoreKey::OwnerIncarnation, owner));
         changes.push(StoreChange::Put(StoreKey::ClusterGeneration, encode(&to)?));
         let gone = [
             StoreKey::Vote,

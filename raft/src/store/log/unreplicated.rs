@@ -1,9 +1,8 @@
 //! Retains purged configuration entries that no other node is known to have.
 //!
-//! A node and the witness can commit while the other node is unreachable. If that node forces
-//! quorum meanwhile, it wins, and all those commits must be handed to it as candidates. So the
-//! entries stay until another node has them. Their number is bounded, and further commits are
-//! rejected at the limit.
+//! A node and the witness can commit while the other node is unreachable. If that node forces quorum meanwhile, it
+//! wins, and all those commits must be handed to it as candidates. So the entries stay until another node has them.
+//! Their number is bounded, and further commits are rejected at the limit.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -115,11 +114,8 @@ impl<G: Group> Log<G> {
     pub(super) fn purge_up_to(&mut self, index: u64) -> Vec<StoreChange> {
         let kept = self.entries.split_off(&index.saturating_add(1));
         let removed = std::mem::replace(&mut self.entries, kept);
-        let mut gone: Vec<StoreChange> = self
-            .unreplicated
-            .drop_replicated()
-            .map(delete_entry)
-            .collect();
+        let replicated = self.unreplicated.drop_replicated();
+        let mut gone: Vec<_> = replicated.map(delete_entry).collect();
         for (index, entry) in removed {
             if !self.unreplicated.retain_if_needed(entry) {
                 gone.push(delete_entry(index));
@@ -144,13 +140,9 @@ impl<G: Group> super::LogStore<G> {
     /// bytes or more. The limit is needed because quarantine stores them all in one record.
     pub(crate) fn unreplicated_count_at_limit(&self, limit: usize) -> Option<u64> {
         let log = self.log.read();
-        let UnreplicatedCommits {
-            entries,
-            first_unreplicated,
-        } = &log.unreplicated;
-        let unreplicated = entries
-            .range(first_unreplicated..)
-            .chain(log.entries.range(first_unreplicated..));
+        let first = log.unreplicated.first_unreplicated;
+        let purged = log.unreplicated.entries.range(first..);
+        let unreplicated = purged.chain(log.entries.range(first..));
         let weights = unreplicated.map(|(_, entry)| counted_bytes::<G>(entry));
         let weights = weights.filter(|weight| *weight > 0);
         let (count, bytes) = weights.fold((0, 0_usize), |(count, bytes), weight| {

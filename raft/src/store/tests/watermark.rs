@@ -1,5 +1,4 @@
-//! A store that lost acknowledged writes is damaged; one that lost only unacknowledged writes is
-//! not.
+//! A store that lost acknowledged writes is damaged; one that lost only unacknowledged writes is not.
 
 use std::path::Path;
 

@@ -27,9 +27,9 @@ impl fmt::Display for Incarnation {
 pub struct Batch {
     /// The node that made and proposed the changes.
     pub proposer: NodeId,
-    /// The proposer's incarnation.
+    /// The proposer's incarnation, a number that rises with each start of its process.
     pub incarnation: Incarnation,
-    /// The batch number within the incarnation, from 1. A retried batch keeps its number, so it is applied only once.
+    /// The batch number since the proposer started, from 1. A retry keeps its number, so a batch is applied only once.
     pub sequence: u64,
     /// Sessions that were created, updated or deleted, with at most one change per session.
     pub sessions: PackedChanges,

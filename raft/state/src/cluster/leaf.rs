@@ -75,18 +75,14 @@ impl Leaf {
 
     fn encoded_change(&self, slot: &IndexEntry) -> &[u8] {
         let start = slot.offset as usize;
-        self.bytes
-            .get(start..start + usize::from(slot.len))
-            .unwrap_or_default()
+        let end = start + usize::from(slot.len);
+        self.bytes.get(start..end).unwrap_or_default()
     }
 
     /// The latest change of session `id`, which may be a tombstone.
     pub(super) fn get(&self, id: SessionId) -> Option<PackedChange<'_>> {
-        let slot = self.slots.get(self.search_index(id).ok()?)?;
-        Some(PackedChange {
-            id,
-            body: self.encoded_change(slot),
-        })
+        let body = self.encoded_change(self.slots.get(self.search_index(id).ok()?)?);
+        Some(PackedChange { id, body })
     }
 
     /// All changes, ordered by session ID.
@@ -100,10 +96,8 @@ impl Leaf {
     /// Stores `change`, replacing any change of that session, even a newer one. Returns `false` if it is too large to
     /// index.
     pub(super) fn put(&mut self, change: PackedChange<'_>) -> bool {
-        let (Ok(len), Ok(offset)) = (
-            u16::try_from(change.body.len()),
-            u32::try_from(self.bytes.len()),
-        ) else {
+        let len = u16::try_from(change.body.len());
+        let (Ok(len), Ok(offset)) = (len, u32::try_from(self.bytes.len())) else {
             return false;
         };
         let found = self.search_index(change.id);

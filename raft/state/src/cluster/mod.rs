@@ -1,5 +1,4 @@
-//! The state group's data: sessions, neighbours and learned routes. It survives the loss of one
-//! node, but not of all.
+//! The state group's data: sessions, neighbours and learned routes. It survives the loss of one node, but not of all.
 
 mod bytes;
 mod command;

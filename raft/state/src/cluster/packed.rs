@@ -1,7 +1,6 @@
 //! The compact encoding of a batch of session changes.
 //!
-//! The proposing node encodes a batch once. Logs, messages and tables then copy the bytes
-//! unchanged.
+//! The proposing node encodes a batch once. Logs, messages and tables then copy the bytes unchanged.
 
 use core::fmt;
 
@@ -23,7 +22,6 @@ pub struct PackedChanges {
 /// One encoded session change, borrowed from a [`PackedChanges`] or from the session table.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct PackedChange<'a> {
-    /// The ID of the changed session.
     pub(super) id: SessionId,
     /// The change without its ID, in the encoding of the `record` module.
     pub(super) body: &'a [u8],
@@ -35,7 +33,7 @@ impl PackedChange<'_> {
         self.id
     }
 
-    /// The change's (epoch, version). Of two changes to one session, the higher rank wins.
+    /// The change's rank: its owner's epoch (period in the active role) and its version. The higher rank wins.
     pub fn rank(&self) -> (Epoch, u32) {
         // The bytes were validated when they were received, so decoding cannot fail.
         record::read_rank(&mut Reader::new(self.body)).unwrap_or_default()
@@ -70,8 +68,8 @@ impl PackedChanges {
         let body = self.bytes.len();
         record::write_change(change, &mut self.bytes);
         let len = self.bytes.len() - body;
-        if let (Ok(len @ 0..=0x7f), Some(place)) = (u8::try_from(len), self.bytes.get_mut(start)) {
-            *place = len;
+        if let (Ok(len @ 0..=0x7f), Some(prefix)) = (u8::try_from(len), self.bytes.get_mut(start)) {
+            *prefix = len;
         } else {
             // With long names or IPv6 the length needs a second byte, so shift the rest.
             let mut long = Vec::new();

@@ -1,8 +1,7 @@
 //! The compact encoding of one session change, used in logs, messages and tables.
 //!
-//! A cluster holds millions of sessions, and most fields can be derived: the reverse key from the
-//! forward key, the next hop from the destination. Flags mark the omitted fields. An IPv4 session
-//! takes about 60 bytes instead of 200.
+//! A cluster holds millions of sessions, and most fields can be derived: the reverse key from the forward key, the next
+//! hop from the destination. Flags mark the omitted fields. An IPv4 session takes about 60 bytes instead of 200.
 //!
 //! ```text
 //!  epoch  version  0                                                               deleted
@@ -115,6 +114,7 @@ fn write_live(record: &SessionRecord, out: &mut Vec<u8>) {
 fn flags_of(record: &SessionRecord) -> u16 {
     let (forward, reverse) = (&record.forward, &record.reverse);
     let (forward_hop, reverse_hop) = (record.forward_hop, record.reverse_hop);
+    let is_symmetric = reverse_hop.interface == record.ingress;
     [
         (FORWARD_SRC_V6, forward.src.ip.is_ipv6()),
         (FORWARD_DST_V6, forward.dst.ip.is_ipv6()),
@@ -126,10 +126,7 @@ fn flags_of(record: &SessionRecord) -> u16 {
         (REVERSE_DST_IS_SRC, reverse.dst == forward.src),
         (FORWARD_HOP_IS_DST, forward_hop.neighbor == forward.dst.ip),
         (REVERSE_HOP_IS_SRC, reverse_hop.neighbor == forward.src.ip),
-        (
-            REVERSE_EGRESS_IS_INGRESS,
-            reverse_hop.interface == record.ingress,
-        ),
+        (REVERSE_EGRESS_IS_INGRESS, is_symmetric),
         (SAME_PROTOCOL, reverse.protocol == forward.protocol),
         (IS_ESTABLISHED, record.established),
         (HAS_TENANT, record.tenant.is_some()),

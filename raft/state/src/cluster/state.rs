@@ -25,7 +25,7 @@ pub struct ClusterState {
     /// The checksum of `neighbors`, recomputed after decoding.
     #[serde(skip)]
     neighbor_checksum: Checksum,
-    /// The incarnation and sequence number of each node's last applied batch.
+    /// The proposer's incarnation (process run) and the sequence number of each node's last applied batch.
     last_batches: BTreeMap<NodeId, (Incarnation, u64)>,
     routes: CommittedRoutes,
 }
@@ -79,7 +79,7 @@ impl ClusterState {
         self.neighbor_checksum += Checksum::of(&(key, neighbor.mac));
     }
 
-    /// The incarnation and sequence number of the last batch applied from `proposer`.
+    /// The incarnation (process run) and sequence number of the last batch of session changes applied from `proposer`.
     pub fn last_batch(&self, proposer: NodeId) -> Option<(Incarnation, u64)> {
         self.last_batches.get(&proposer).copied()
     }

@@ -29,7 +29,7 @@ pub(super) struct ReplicatedSessions {
     checksum: Checksum,
     /// The number of live sessions. Derived from the shards.
     live_count: usize,
-    /// The digests of all shards combined. Derived from the shards.
+    /// The digests (hashes of session IDs and versions) of all shards, combined.
     total_digest: ShardDigest,
 }
 
@@ -130,9 +130,7 @@ impl ReplicatedSessions {
     }
 
     pub(super) fn live_rank(&self, id: SessionId) -> Option<(Epoch, u32)> {
-        self.latest_change(id)
-            .filter(PackedChange::is_live)
-            .map(|known| known.rank())
+        Some(self.latest_change(id).filter(PackedChange::is_live)?.rank())
     }
 
     pub(super) const fn len(&self) -> usize {

@@ -45,7 +45,7 @@ impl ControlState {
                 generation,
                 bootstrap_node,
                 incarnation,
-            } => self.form_state_generation(StateGeneration {
+            } => self.start_state_generation(StateGeneration {
                 generation: *generation,
                 bootstrap_node: *bootstrap_node,
                 incarnation: *incarnation,
@@ -217,21 +217,15 @@ impl ControlState {
     }
 
     fn store_candidate(&mut self, name: &Name, candidate: &Candidate) -> ControlOutcome {
-        let record = &candidate.record;
-        if self.history.get(record.revision) == Some(record) {
-            return ControlOutcome::CandidateInHistory {
-                revision: record.revision,
-            };
+        let revision = candidate.record.revision;
+        if self.history.get(revision) == Some(&candidate.record) {
+            return ControlOutcome::CandidateInHistory { revision };
         }
         match self.candidates.store(name, candidate) {
             StoreCandidateResult::StoredAs(name) => ControlOutcome::CandidateStored { name },
             StoreCandidateResult::Full => ControlOutcome::CandidatesFull {
-                count: self.candidates.len().try_into().unwrap_or(u64::MAX),
-                bytes: self
-                    .candidates
-                    .total_text_bytes()
-                    .try_into()
-                    .unwrap_or(u64::MAX),
+                count: self.candidates.len() as u64,
+                bytes: self.candidates.total_text_bytes() as u64,
             },
         }
     }
@@ -264,7 +258,7 @@ impl ControlState {
         last.map_or(0, ClusterGeneration::to_wire)
     }
 
-    fn form_state_generation(&mut self, wanted: StateGeneration) -> ControlOutcome {
+    fn start_state_generation(&mut self, wanted: StateGeneration) -> ControlOutcome {
         let current = self.state_generation;
         let next = current.map_or(1, |current| current.generation.saturating_add(1));
         if current != Some(wanted) && wanted.generation != next {

@@ -10,15 +10,15 @@ use super::hashed::Hashed;
 use super::state::ConfigRecord;
 use crate::checksum::Checksum;
 
-/// A configuration that was committed in a cluster generation that later stepped down. It is not in the running
-/// history, and is kept for an operator to review.
+/// A configuration that was committed during a partition, in the Raft log that was given up afterwards. It is not in
+/// the running history, and is kept for an operator to review.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Candidate {
-    /// The configuration text, with its revision in that generation, its author and its commit time.
+    /// The configuration text, with its revision in the given-up log, its author and its commit time.
     pub record: ConfigRecord,
     /// The node that held the configuration.
     pub node: NodeId,
-    /// The cluster generation in which the configuration was committed.
+    /// The control group log, since given up, in which the configuration was committed.
     pub cluster_generation: ClusterGeneration,
 }
 
@@ -30,7 +30,7 @@ pub(super) enum StoreCandidateResult {
     Full,
 }
 
-/// The candidate configurations that await an operator's review, by name.
+/// The configurations from Raft logs that were given up after a partition, by name. They await an operator's review.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Candidates {
     by_name: BTreeMap<Name, Hashed<Candidate>>,
@@ -42,27 +42,27 @@ impl Candidates {
     /// The maximum total size in bytes of the candidate configurations kept for an operator's review.
     pub const MAX_BYTES: usize = 16 << 20;
 
-    /// All candidates, ordered by name.
+    /// All configurations kept for review, ordered by name.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&Name, &Candidate)> {
         self.by_name.iter().map(|(name, it)| (name, &**it))
     }
 
-    /// The candidate called `name`.
+    /// The configuration kept for review under `name`.
     pub fn get(&self, name: &str) -> Option<&Candidate> {
         self.by_name.get(name).map(|candidate| &**candidate)
     }
 
-    /// The number of stored candidates.
+    /// The number of configurations kept for review.
     pub fn len(&self) -> usize {
         self.by_name.len()
     }
 
-    /// Whether no candidate is stored.
+    /// Whether no configuration is kept for review.
     pub fn is_empty(&self) -> bool {
         self.by_name.is_empty()
     }
 
-    /// The total size of the candidates' texts, in bytes.
+    /// The total size of the configuration texts kept for review, in bytes.
     pub fn total_text_bytes(&self) -> usize {
         let texts = self.by_name.values();
         texts.map(|candidate| candidate.record.text.len()).sum()
@@ -74,12 +74,8 @@ impl Candidates {
         if let Some((name, _)) = self.iter().find(|(_, known)| *known == candidate) {
             return StoreCandidateResult::StoredAs(name.clone());
         }
-        let has_room = self.len() < Self::MAX_COUNT
-            && self
-                .total_text_bytes()
-                .saturating_add(candidate.record.text.len())
-                <= Self::MAX_BYTES;
-        if !has_room {
+        let bytes = self.total_text_bytes() + candidate.record.text.len();
+        if self.len() >= Self::MAX_COUNT || bytes > Self::MAX_BYTES {
             return StoreCandidateResult::Full;
         }
         let mut free = name.clone();
@@ -93,12 +89,12 @@ impl Candidates {
         StoreCandidateResult::StoredAs(free)
     }
 
-    /// Removes the candidate called `name`. Returns whether it existed.
+    /// Removes the configuration kept for review under `name`. Returns whether it existed.
     pub(super) fn remove(&mut self, name: &str) -> bool {
         self.by_name.remove(name).is_some()
     }
 
-    /// A checksum of all candidates, computed from their cached hashes.
+    /// A checksum of all configurations kept for review, computed from their cached hashes.
     pub(super) fn digest(&self) -> Checksum {
         let all = self.by_name.iter();
         let digests: Vec<_> = all.map(|(name, it)| (name, it.digest())).collect();

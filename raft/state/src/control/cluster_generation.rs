@@ -28,10 +28,10 @@ use crate::cluster::Incarnation;
 pub struct ClusterGeneration {
     /// The generation number: 1 at bootstrap, incremented by each forced quorum.
     pub generation: u64,
-    /// The incarnation of the node that started this generation. 0 in the first generation, which is bootstrapped only
-    /// once.
+    /// The incarnation (process run) of the node that forced quorum. 0 in the first generation, which is bootstrapped
+    /// only once.
     pub incarnation: Incarnation,
-    /// The node that started this generation.
+    /// The node that started this generation, by bootstrapping the cluster or by forcing quorum.
     pub bootstrap_node: NodeId,
 }
 
@@ -116,11 +116,11 @@ impl fmt::Display for ClusterGeneration {
     }
 }
 
-/// A node's rank, which decides which of two cluster generations steps down. It compares the generation number, the
-/// commit index and the node name, in that order. Names differ, so there are no ties.
+/// A node's rank, which decides whose Raft log survives after both nodes forced quorum. It compares the generation
+/// number, the commit index and the node name, in that order. Names differ, so there are no ties.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct GenerationRank {
-    /// The cluster generation that the node belongs to.
+    /// The control group log that the node follows; each forced quorum starts a new one.
     pub cluster_generation: ClusterGeneration,
     /// The node's Raft commit index in its cluster generation. It never decreases.
     pub commit_index: u64,
@@ -132,12 +132,9 @@ impl Ord for GenerationRank {
     fn cmp(&self, other: &Self) -> Ordering {
         // Compare the commit index before the bootstrap node and incarnation: committed data matters more than which
         // node started the generation, or when.
-        self.cluster_generation
-            .generation
-            .cmp(&other.cluster_generation.generation)
-            .then_with(|| self.commit_index.cmp(&other.commit_index))
-            .then_with(|| self.name.cmp(&other.name))
-            .then_with(|| self.cluster_generation.cmp(&other.cluster_generation))
+        let (own, theirs) = (self.cluster_generation, other.cluster_generation);
+        let key = (own.generation, self.commit_index, &self.name, own);
+        key.cmp(&(theirs.generation, other.commit_index, &other.name, theirs))
     }
 }
 

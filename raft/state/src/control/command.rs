@@ -64,29 +64,29 @@ pub enum ControlCommand {
         /// The removed node.
         node: NodeId,
     },
-    /// Starts a new generation of the state group, with one node as its only member. The others then join.
+    /// Restarts the in-memory state group on an empty log (a new generation), with one member. The others then join.
     StartStateGeneration {
         /// The new state generation, which must be the current one plus 1.
         generation: u64,
         /// The node that bootstraps the generation.
         bootstrap_node: NodeId,
-        /// The incarnation of the bootstrapping node.
+        /// The incarnation (process run) of the bootstrapping node.
         incarnation: Incarnation,
     },
     /// The empty placeholder that a witness stores instead of most commands. A witness votes on log positions and needs
     /// no content.
     Stripped,
     // The log encodes a command by its position in this enum, so add new variants at the end.
-    /// Stores a configuration from a cluster generation that stepped down, for an operator to review.
+    /// Stores a configuration from a Raft log that was given up after a partition, for an operator to review.
     StoreCandidate {
-        /// The candidate's name. A number is appended if the name is taken.
+        /// The name under which to keep the configuration. A number is appended if the name is taken.
         name: Name,
         /// The configuration to store.
         candidate: Candidate,
     },
-    /// Deletes a candidate configuration after an operator has reviewed it.
+    /// Deletes a configuration that `StoreCandidate` kept, after an operator has reviewed it.
     DropCandidate {
-        /// The candidate's name.
+        /// The name under which the configuration is kept.
         name: Name,
     },
     /// Records that a node forced quorum and continues without its peer. This is the first command of the new cluster
@@ -115,9 +115,9 @@ pub enum ControlCommand {
         /// The maintenance window to start, or `None` to end the current one.
         window: Option<MaintenanceWindow>,
     },
-    /// Records a forced quorum of a cluster generation that has since stepped down.
+    /// Records, for audit, a forced quorum whose Raft log was later given up for the other node's.
     RecordSupersededForcedQuorum(ForcedQuorum),
-    /// Stores the report of a failover drill.
+    /// Stores the report of a failover drill, a test failover that an operator requested.
     RecordDrill(DrillReport),
     /// Stores the impact of a takeover, such as lost sessions.
     RecordFailoverImpact(FailoverImpact),
@@ -248,10 +248,9 @@ impl fmt::Display for ControlCommand {
                 let change = if window.is_some() { "begins" } else { "ends" };
                 write!(f, "maintenance of node {node} {change}")
             }
-            Self::RecordSupersededForcedQuorum(ForcedQuorum {
-                cluster_generation, ..
-            }) => {
-                write!(f, "cluster generation {cluster_generation} stepped down")
+            Self::RecordSupersededForcedQuorum(forced_quorum) => {
+                let generation = forced_quorum.cluster_generation;
+                write!(f, "cluster generation {generation} stepped down")
             }
         }
     }
@@ -295,7 +294,7 @@ pub enum ControlOutcome {
     PortBlocksReleased,
     /// The requested generation of the state group has been started, by this command or an earlier one.
     StateGenerationStarted,
-    /// Refused: the requested state generation is not the next one.
+    /// Refused: the state group restart does not carry the next generation number.
     StateGenerationRefused {
         /// The current state generation, if there is one.
         current: Option<StateGeneration>,
@@ -305,7 +304,7 @@ pub enum ControlOutcome {
     // Members of different versions exchange outcomes, so add new variants at the end.
     /// The candidate configuration is stored for review, by this command or an earlier one.
     CandidateStored {
-        /// The name under which the candidate is stored.
+        /// The name under which the configuration is kept for review.
         name: Name,
     },
     /// The candidate configuration was not stored, because the running history contains the same commit.
@@ -316,14 +315,14 @@ pub enum ControlOutcome {
     /// Refused: the list of candidate configurations is full. The proposer still has this one, and an operator must
     /// drop others first.
     CandidatesFull {
-        /// The number of stored candidates.
+        /// The number of configurations kept for review.
         count: u64,
         /// The total size of the stored candidate configurations, in bytes.
         bytes: u64,
     },
-    /// The candidate configuration was deleted.
+    /// The configuration that was kept for review is deleted.
     CandidateDropped,
-    /// There is no candidate configuration of this name.
+    /// No configuration of this name is kept for review.
     CandidateUnknown {
         /// The candidate name that was not found.
         name: Name,
@@ -341,9 +340,9 @@ pub enum ControlOutcome {
     RoleChangeRecorded,
     /// The start or end of a maintenance window is recorded.
     MaintenanceRecorded,
-    /// The drill report is stored.
+    /// The report of the test failover is stored.
     DrillRecorded,
-    /// The commit annotation was processed.
+    /// The comment and confirmation deadline of a commit were processed.
     CommitAnnotated,
     /// The `commit confirmed` state of the requested revision; `None` if it is not the running one or never required
     /// confirmation.
@@ -370,12 +369,10 @@ impl fmt::Display for ControlOutcome {
             Self::Nothing => f.write_str("nothing"),
             Self::CandidateStored { name } => write!(f, "candidate {name} kept"),
             Self::CandidateInHistory { revision } => write!(f, "already configuration {revision}"),
-            Self::CandidatesFull { count, bytes } => {
-                write!(
-                    f,
-                    "refused: the candidate list is full ({count} candidates, {bytes} bytes)"
-                )
-            }
+            Self::CandidatesFull { count, bytes } => write!(
+                f,
+                "refused: the candidate list is full ({count} candidates, {bytes} bytes)"
+            ),
             Self::CandidateDropped => f.write_str("candidate dropped"),
             Self::CandidateUnknown { name } => write!(f, "there is no candidate {name}"),
             Self::ForcedQuorumRecorded => f.write_str("forced quorum recorded"),
@@ -383,7 +380,7 @@ impl fmt::Display for ControlOutcome {
             Self::RoleChangeRecorded => f.write_str("role change recorded"),
             Self::DrillRecorded => f.write_str("drill recorded"),
             Self::CommitAnnotated => f.write_str("remarked"),
-            Self::Confirmation(trial) => write!(f, "trial: {trial:?}"),
+            Self::Confirmation(state) => write!(f, "trial: {state:?}"),
             Self::MaintenanceRecorded => f.write_str("maintenance recorded"),
             Self::HistoryFull { count } => write!(
                 f,

@@ -47,10 +47,9 @@ impl RoutingConvergences {
 
     /// Adds a record, unless its protocol has one for this takeover: later reconvergence is not part of the takeover.
     pub(super) fn record(&mut self, convergence: &RoutingConvergence) {
-        if self
-            .for_takeover(&convergence.group, convergence.epoch)
-            .all(|it| it.protocol != convergence.protocol)
-        {
+        let is_new = |it: &RoutingConvergence| it.protocol != convergence.protocol;
+        let (group, epoch) = (&convergence.group, convergence.epoch);
+        if self.for_takeover(group, epoch).all(is_new) {
             self.0.push_back(convergence.clone());
         }
         if self.0.len() > RoleChanges::MAX_RECORDS {

@@ -19,16 +19,13 @@ pub fn port_reclaim_commands(
 ) -> Vec<ControlCommand> {
     let claim = |address: &std::net::IpAddr| {
         let taken = winner.port_blocks().get(address);
+        let known = winner.granted_port_blocks(node, *address).len();
         let mut missing = lost.granted_port_blocks(node, *address);
         missing.retain(|block| taken.is_none_or(|taken| !taken.contains_key(block)));
         Some(ControlCommand::ClaimPortBlocks {
             node,
             address: *address,
-            known_block_count: winner
-                .granted_port_blocks(node, *address)
-                .len()
-                .try_into()
-                .ok()?,
+            known_block_count: known.try_into().ok()?,
             count: missing.len().try_into().ok().filter(|count| *count > 0)?,
         })
     };
@@ -65,10 +62,7 @@ pub fn candidate_commands(
                 cluster_generation,
             },
         });
-    let is_new = |kept: &&Candidate| {
-        let mut known = winner.candidates().iter();
-        !known.any(|(_, known)| known == *kept)
-    };
+    let is_new = |kept: &Candidate| winner.candidates().iter().all(|(_, known)| known != kept);
     let kept = lost.candidates().iter();
     let kept = kept.filter(|(_, candidate)| is_new(candidate));
     let kept = kept.map(|(name, candidate)| ControlCommand::StoreCandidate {
@@ -96,10 +90,8 @@ pub fn forced_quorum_commands(lost: &ControlState, winner: &ControlState) -> Vec
 /// has no record of.
 fn last_common_revision(lost: &ControlState, winner: &ControlState) -> Option<Revision> {
     let only_in = |here: &ForcedQuorums, there: &ForcedQuorums| {
-        let unknown = here
-            .iter()
-            .filter(|it| !there.contains(it.cluster_generation));
-        unknown.map(|it| it.revision).min()
+        let is_unknown = |it: &&ForcedQuorum| !there.contains(it.cluster_generation);
+        here.iter().filter(is_unknown).map(|it| it.revision).min()
     };
     let (lost, winner) = (lost.forced_quorums(), winner.forced_quorums());
     let both = [only_in(lost, winner), only_in(winner, lost)];

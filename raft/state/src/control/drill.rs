@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 use types::{Epoch, Name, NodeId};
 
-/// The result of a failover drill.
+/// The result of a failover drill: a test in which the standby briefly takes the active role.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum DrillOutcome {
     /// The standby took the active role, forwarded traffic and returned the role.
@@ -27,7 +27,7 @@ impl DrillOutcome {
     }
 }
 
-/// The report of one failover drill, by the node that was active before it.
+/// The report of one failover drill (test failover), by the node that was active before it.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct DrillReport {
     /// The redundancy group.
@@ -42,7 +42,7 @@ pub struct DrillReport {
     pub requested_by: String,
     /// The kind of simulated failure, as named in the request.
     pub failure_kind: String,
-    /// The drill's result.
+    /// The result of the test failover.
     pub outcome: DrillOutcome,
     /// The reason why the drill did not pass. Empty if it passed.
     pub failure_reason: String,
@@ -60,7 +60,7 @@ impl DrillReport {
     }
 }
 
-/// The most recent drill reports, in commit order.
+/// The most recent reports of failover drills (test failovers), in commit order.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct DrillReports(VecDeque<DrillReport>);
 
@@ -77,10 +77,7 @@ impl DrillReports {
 
     /// Adds `report`, unless it is already stored, as after a retried proposal.
     pub(super) fn record(&mut self, report: &DrillReport) {
-        let short = |text: &str| {
-            let end = text.floor_char_boundary(Self::MAX_TEXT_BYTES);
-            text.get(..end).unwrap_or_default().to_owned()
-        };
+        let short = |text: &str| super::truncated(text, Self::MAX_TEXT_BYTES);
         let report = DrillReport {
             group: short(report.group.as_str()).as_str().into(),
             requested_by: short(&report.requested_by),

@@ -40,9 +40,8 @@ pub struct FailoverImpacts(VecDeque<FailoverImpact>);
 impl FailoverImpacts {
     /// The impact of the takeover of `group` in `epoch`.
     pub fn for_takeover(&self, group: &Name, epoch: Epoch) -> Option<&FailoverImpact> {
-        self.0
-            .iter()
-            .find(|it| it.epoch == epoch && it.group == *group)
+        let mut all = self.0.iter();
+        all.find(|it| it.epoch == epoch && it.group == *group)
     }
 
     /// Adds a record, unless that takeover already has one.

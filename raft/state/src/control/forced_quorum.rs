@@ -15,7 +15,7 @@ pub enum ForcedQuorumReason {
     Automatic,
     /// An operator forced quorum.
     Operator,
-    /// An operator confirmed that the peer is off, to unfreeze commits.
+    /// An operator confirmed that the peer is off, to resume commits that stopped when both nodes had forced quorum.
     Unfreeze,
 }
 
@@ -69,9 +69,8 @@ impl ForcedQuorums {
 
     /// Whether the forced quorum that started `cluster_generation` is recorded.
     pub fn contains(&self, cluster_generation: ClusterGeneration) -> bool {
-        self.records
-            .iter()
-            .any(|known| known.cluster_generation == cluster_generation)
+        self.iter()
+            .any(|it| it.cluster_generation == cluster_generation)
     }
 
     /// Adds a record, unless its cluster generation already has one.

@@ -43,10 +43,8 @@ impl MaintenanceWindows {
         &self,
         now_unix_ms: u64,
     ) -> impl Iterator<Item = (NodeId, &MaintenanceWindow)> {
-        self.nodes
-            .iter()
-            .filter(move |(_, window)| window.is_active_at(now_unix_ms))
-            .map(|(node, window)| (*node, window))
+        let all = self.nodes.iter().map(|(node, window)| (*node, window));
+        all.filter(move |(_, window)| window.is_active_at(now_unix_ms))
     }
 
     /// The maintenance window of `node`, if it is active at `now_unix_ms`.
@@ -62,10 +60,7 @@ impl MaintenanceWindows {
         let Some(window) = window else { return };
         self.nodes
             .retain(|_, other| other.until_unix_ms > window.started_unix_ms);
-        let short = |text: &str| {
-            let end = text.floor_char_boundary(Self::MAX_TEXT_BYTES);
-            text.get(..end).unwrap_or_default().to_owned()
-        };
+        let short = |text: &str| super::truncated(text, Self::MAX_TEXT_BYTES);
         let window = MaintenanceWindow {
             started_by: short(&window.started_by),
             reason: short(&window.reason),

@@ -209,9 +209,8 @@ impl ClusterMembers {
             return false;
         };
         let ends = record.certificates.iter().map(|known| known.expires_unix_s);
-        let is_newest = ends
-            .max()
-            .is_some_and(|it| certificate.expires_unix_s >= it);
+        let latest = ends.max();
+        let is_newest = latest.is_some_and(|it| certificate.expires_unix_s >= it);
         let fingerprint = certificate.fingerprint;
         is_newest && self.removal_for_certificate(node, fingerprint).is_none()
     }

@@ -39,3 +39,9 @@ pub use members::{
 };
 pub use role_change::{RoleChange, RoleChanges, TakeoverPhases};
 pub use state::{ActiveRole, ConfigRecord, ControlState, PortBlocks, StateGeneration};
+
+/// The longest prefix of `text` that fits in `max_bytes`.
+fn truncated(text: &str, max_bytes: usize) -> String {
+    let end = text.floor_char_boundary(max_bytes);
+    text.get(..end).unwrap_or_default().to_owned()
+}

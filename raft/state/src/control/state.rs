@@ -52,7 +52,7 @@ pub struct StateGeneration {
     pub generation: u64,
     /// The node that bootstrapped this generation.
     pub bootstrap_node: NodeId,
-    /// The incarnation of the bootstrapping node.
+    /// The incarnation (process run) of the bootstrapping node.
     pub incarnation: Incarnation,
     /// The cluster generation that committed this state generation, encoded as in RPC headers; 0 for the first cluster
     /// generation. Diverged cluster generations number their state generations independently.
@@ -88,7 +88,6 @@ pub type PortBlocks = BTreeMap<IpAddr, Hashed<BTreeMap<u16, NodeId>>>;
 pub struct ControlState {
     pub(super) history: ConfigHistory,
     pub(super) roles: BTreeMap<Name, ActiveRole>,
-    /// The granted NAT port blocks of each external address, with their owners.
     pub(super) port_blocks: PortBlocks,
     pub(super) state_generation: Option<StateGeneration>,
     pub(super) candidates: Candidates,
@@ -135,7 +134,7 @@ impl ControlState {
         self.annotations.for_commit(self.config()?)?.confirmation
     }
 
-    /// Configurations from cluster generations that stepped down, which await an operator's review.
+    /// The configurations from Raft logs that were given up after a partition, which await an operator's review.
     pub const fn candidates(&self) -> &Candidates {
         &self.candidates
     }
@@ -145,7 +144,7 @@ impl ControlState {
         &self.forced_quorums
     }
 
-    /// The forced quorums of cluster generations that stepped down in favour of this one or of an ancestor.
+    /// The forced quorums whose Raft logs were later given up for this log or an ancestor of it.
     pub const fn superseded_forced_quorums(&self) -> &ForcedQuorums {
         &self.superseded_forced_quorums
     }
@@ -170,7 +169,7 @@ impl ControlState {
         &self.convergences
     }
 
-    /// The reports of the most recent failover drills.
+    /// The reports of the most recent failover drills (test failovers).
     pub fn drills(&self) -> &DrillReports {
         &self.drills
     }
@@ -182,8 +181,7 @@ impl ControlState {
 
     /// Revision of the running configuration; 0 before the first commit.
     pub fn revision(&self) -> Revision {
-        self.config()
-            .map_or_else(Revision::default, |config| config.revision)
+        self.config().map(|it| it.revision).unwrap_or_default()
     }
 
     /// The recorded active node and epoch of `group`.
@@ -226,7 +224,7 @@ impl ControlState {
         owners.into_iter().filter(removed).collect()
     }
 
-    /// The current state generation, or `None` before the first one.
+    /// Identifies the current Raft log of the in-memory state group; `None` before the first one.
     pub const fn state_generation(&self) -> Option<StateGeneration> {
         self.state_generation
     }
@@ -263,9 +261,7 @@ impl ControlState {
             cluster_version,
         } = self;
         let blocks = port_blocks.iter();
-        let blocks: Vec<_> = blocks
-            .map(|(address, blocks)| (address, blocks.digest()))
-            .collect();
+        let blocks: Vec<_> = blocks.map(|(ip, blocks)| (ip, blocks.digest())).collect();
         let base = Checksum::of(&(
             history.digest(),
             roles,

@@ -30,11 +30,11 @@ use super::cluster_generation::{ClusterGeneration, GenerationRank};
 
 pub use messages::{Action, Event, StepDownReply, StepDownRequest};
 
-/// Interval at which an unanswered step-down request is resent.
+/// The interval at which an unanswered offer to give up this node's Raft log is resent.
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-enum StepDownPhase {
+enum Phase {
     AcceptingProposals,
     DrainingProposals {
         winner: GenerationRank,
@@ -47,7 +47,7 @@ enum StepDownPhase {
     SteppedDown,
 }
 
-/// One node's side of the protocol that decides which of two cluster generations steps down.
+/// One node's side of the protocol that decides which node gives up its Raft log after both have forced quorum.
 #[derive(Clone, Debug)]
 pub struct StepDownMachine {
     name: Name,
@@ -55,7 +55,7 @@ pub struct StepDownMachine {
     /// The commit index that this node reports to the peer for ranking; `None` unless it leads. It does not change
     /// while a step-down request is pending.
     commit_index: Option<u64>,
-    phase: StepDownPhase,
+    phase: Phase,
     next_request_id: u64,
 }
 
@@ -71,19 +71,14 @@ impl StepDownMachine {
             name,
             cluster_generation,
             commit_index: None,
-            phase: StepDownPhase::AcceptingProposals,
+            phase: Phase::AcceptingProposals,
             next_request_id: first_request_id,
         }
     }
 
-    /// Whether proposals are refused because this node may have to step down.
+    /// Whether proposals are refused because this node may have to give up its Raft log for the peer's.
     pub const fn is_frozen(&self) -> bool {
-        match self.phase {
-            StepDownPhase::DrainingProposals { .. }
-            | StepDownPhase::Frozen { .. }
-            | StepDownPhase::SteppedDown => true,
-            StepDownPhase::AcceptingProposals => false,
-        }
+        !matches!(self.phase, Phase::AcceptingProposals)
     }
 
     /// This node's rank against a competing cluster generation (generation, commit index, name); `None` unless it leads
@@ -99,16 +94,16 @@ impl StepDownMachine {
     /// The time at which the next [`Event::Tick`] is due, if a request is outstanding.
     pub const fn next_deadline(&self) -> Option<Instant> {
         match self.phase {
-            StepDownPhase::Frozen { retry_at, .. } => Some(retry_at),
-            StepDownPhase::AcceptingProposals
-            | StepDownPhase::DrainingProposals { .. }
-            | StepDownPhase::SteppedDown => None,
+            Phase::Frozen { retry_at, .. } => Some(retry_at),
+            Phase::AcceptingProposals | Phase::DrainingProposals { .. } | Phase::SteppedDown => {
+                None
+            }
         }
     }
 
     /// Processes `event`, and returns the actions for the caller to perform.
     pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Action> {
-        if self.phase == StepDownPhase::SteppedDown {
+        if self.phase == Phase::SteppedDown {
             return match event {
                 Event::GenerationChanged(generation) => self.on_generation_changed(generation),
                 Event::RequestReceived(request) => vec![retry_later_reply(request.request_id)],
@@ -134,11 +129,11 @@ impl StepDownMachine {
 
     fn on_commit_index(&mut self, committed: Option<u64>) -> Vec<Action> {
         match self.phase {
-            StepDownPhase::AcceptingProposals | StepDownPhase::DrainingProposals { .. } => {
+            Phase::AcceptingProposals | Phase::DrainingProposals { .. } => {
                 self.commit_index = committed;
             }
             // The peer may be acting on the commit index that it was sent.
-            StepDownPhase::Frozen { .. } | StepDownPhase::SteppedDown => {}
+            Phase::Frozen { .. } | Phase::SteppedDown => {}
         }
         Vec::new()
     }
@@ -153,42 +148,41 @@ impl StepDownMachine {
     /// ignored.
     fn resume_proposals(&mut self) -> Vec<Action> {
         let was_frozen = self.is_frozen();
-        self.phase = StepDownPhase::AcceptingProposals;
+        self.phase = Phase::AcceptingProposals;
         let action = was_frozen.then_some(Action::ResumeProposals);
         action.into_iter().collect()
     }
 
     fn on_peer_rank(&mut self, peer_rank: GenerationRank) -> Vec<Action> {
-        if peer_rank.cluster_generation.generation > self.cluster_generation.generation {
-            return self.step_down(peer_rank.cluster_generation);
+        let (own, peer) = (self.cluster_generation, peer_rank.cluster_generation);
+        if peer.generation > own.generation {
+            return self.step_down(peer);
         }
-        let conflict = peer_rank.cluster_generation.generation
-            == self.cluster_generation.generation
-            && peer_rank.cluster_generation != self.cluster_generation;
+        let conflict = peer.generation == own.generation && peer != own;
         if conflict
-            && self.phase == StepDownPhase::AcceptingProposals
+            && self.phase == Phase::AcceptingProposals
             && self.rank().is_some_and(|local| local < peer_rank)
         {
-            self.phase = StepDownPhase::DrainingProposals { winner: peer_rank };
+            self.phase = Phase::DrainingProposals { winner: peer_rank };
             return vec![Action::StopProposals];
         }
         Vec::new()
     }
 
     fn on_proposals_drained(&mut self, committed: u64, now: Instant) -> Vec<Action> {
-        let StepDownPhase::DrainingProposals { winner } = &self.phase else {
+        let Phase::DrainingProposals { winner } = &self.phase else {
             return Vec::new();
         };
         let winner = winner.clone();
         self.commit_index = Some(committed);
         if self.rank().is_none_or(|local| local > winner) {
             // The proposals in flight have raised this node's rank above the peer's.
-            self.phase = StepDownPhase::AcceptingProposals;
+            self.phase = Phase::AcceptingProposals;
             return vec![Action::ResumeProposals];
         }
         let request_id = self.next_request_id;
         self.next_request_id += 1;
-        self.phase = StepDownPhase::Frozen {
+        self.phase = Phase::Frozen {
             winner,
             request_id,
             retry_at: now + RETRY_INTERVAL,
@@ -197,7 +191,7 @@ impl StepDownMachine {
     }
 
     fn tick(&mut self, now: Instant) -> Vec<Action> {
-        let StepDownPhase::Frozen {
+        let Phase::Frozen {
             request_id,
             retry_at,
             ..
@@ -224,10 +218,8 @@ impl StepDownMachine {
             return vec![retry_later_reply(request_id)];
         }
         if rank.cluster_generation.generation > self.cluster_generation.generation {
-            let mut actions = vec![Action::SendReply {
-                request_id,
-                reply: StepDownReply::Refused,
-            }];
+            let reply = StepDownReply::Refused;
+            let mut actions = vec![Action::SendReply { request_id, reply }];
             actions.extend(self.step_down(rank.cluster_generation));
             return actions;
         }
@@ -242,7 +234,7 @@ impl StepDownMachine {
     }
 
     fn on_reply(&mut self, replied_id: u64, reply: StepDownReply) -> Vec<Action> {
-        let StepDownPhase::Frozen {
+        let Phase::Frozen {
             winner, request_id, ..
         } = &self.phase
         else {
@@ -260,16 +252,14 @@ impl StepDownMachine {
     }
 
     fn step_down(&mut self, to: ClusterGeneration) -> Vec<Action> {
-        self.phase = StepDownPhase::SteppedDown;
+        self.phase = Phase::SteppedDown;
         vec![Action::StepDown { to }]
     }
 }
 
 const fn retry_later_reply(request_id: u64) -> Action {
-    Action::SendReply {
-        request_id,
-        reply: StepDownReply::RetryLater,
-    }
+    let reply = StepDownReply::RetryLater;
+    Action::SendReply { request_id, reply }
 }
 
 #[cfg(test)]

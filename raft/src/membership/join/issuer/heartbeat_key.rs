@@ -1,7 +1,6 @@
 //! Provides the HA heartbeat key to a joining node.
 //!
-//! If this is the only node, the key is rotated first, so that the previous peer can no longer sign
-//! heartbeats.
+//! If this is the only node, the key is rotated first, so that the previous peer can no longer sign heartbeats.
 
 use std::path::PathBuf;
 

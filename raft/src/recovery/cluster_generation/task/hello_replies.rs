@@ -97,14 +97,13 @@ impl<'a> ClusterGenerationTask<'a> {
         member: MemberId,
         reply: &HelloReply,
     ) -> Option<ForceQuorumRequest> {
-        self.seen_members
-            .contains(&member)
-            .then(|| ForceQuorumRequest {
-                reason: ForcedQuorumReason::Automatic,
-                requested_by: format!("{}, which restarted with an empty store", reply.name),
-                // No caller waits for the result.
-                reply: oneshot::channel().0,
-            })
+        let was_seen = self.seen_members.contains(&member);
+        was_seen.then(|| ForceQuorumRequest {
+            reason: ForcedQuorumReason::Automatic,
+            requested_by: format!("{}, which restarted with an empty store", reply.name),
+            // No caller waits for the result.
+            reply: oneshot::channel().0,
+        })
     }
 
     /// The old ID and the hello reply of the other voter of a two-member cluster, if it has restarted with an empty
@@ -269,16 +268,14 @@ impl<'a> ClusterGenerationTask<'a> {
             return None;
         }
         let own = self.cluster_generation;
-        let generations: Vec<_> = replies
-            .iter()
-            .filter(|reply| is_from_node(local, reply))
+        let of_nodes = replies.iter().filter(|reply| is_from_node(local, reply));
+        let generations: Vec<_> = of_nodes
             .filter_map(generation_of)
             .filter(|other| *other != own && other.generation >= own.generation)
             .filter(|other| !local.has_left_generation(*other))
             .collect();
-        (generations.len() == local.roster.current().nodes().count())
-            .then(|| generations.into_iter().max())
-            .flatten()
+        let all_moved = generations.len() == local.roster.current().nodes().count();
+        generations.into_iter().max().filter(|_| all_moved)
     }
 }
 

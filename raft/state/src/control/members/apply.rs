@@ -140,13 +140,11 @@ impl ClusterMembers {
             let count = u64::try_from(self.tokens.len()).unwrap_or(u64::MAX);
             return Err(TokenRefusal::TooManyTokens { count });
         }
-        let earlier = match replaces {
-            None => None,
-            Some(name) => {
-                let gone = || TokenRefusal::NoMemberToReplace { name: name.clone() };
-                Some(self.by_name(name.as_str()).ok_or_else(gone)?)
-            }
+        let find = |name: &Name| {
+            let gone = || TokenRefusal::NoMemberToReplace { name: name.clone() };
+            self.by_name(name.as_str()).ok_or_else(gone)
         };
+        let earlier = replaces.map(find).transpose()?;
         let token = TokenRecord {
             kind: earlier.map_or(kind, |record| record.kind),
             expires_unix_s,
@@ -167,9 +165,8 @@ impl ClusterMembers {
         if let Some(used) = &token.redeemed_by
             && (used.key_fingerprint != joining.key_fingerprint || used.name != joining.name)
         {
-            return Err(TokenRefusal::Used {
-                name: used.name.clone(),
-            });
+            let name = used.name.clone();
+            return Err(TokenRefusal::Used { name });
         }
         if token.expires_unix_s <= now {
             let expired_for_s = now - token.expires_unix_s;
@@ -253,10 +250,8 @@ impl ClusterMembers {
         let members = self.iter().map(|record| (&record.name, record.id));
         let mut names = members.chain(invited.iter().map(|(_, used)| (&used.name, used.id)));
         if let Some((name, id)) = names.find(|(name, _)| **name == joining.name) {
-            return Err(TokenRefusal::NameTaken {
-                name: name.clone(),
-                id,
-            });
+            let name = name.clone();
+            return Err(TokenRefusal::NameTaken { name, id });
         }
         self.check_addresses(joining, None)?;
         let of_kind = self.iter().filter(|record| record.kind == kind).count()
@@ -302,9 +297,7 @@ impl ClusterMembers {
             return;
         };
         let others = old.certificates.iter().copied();
-        let certificates: Vec<_> = others
-            .filter(|certificate| !new.certificates.contains(certificate))
-            .collect();
+        let certificates: Vec<_> = others.filter(|it| !new.certificates.contains(it)).collect();
         if certificates.is_empty() {
             return;
         }
@@ -368,9 +361,7 @@ impl ClusterMembers {
             return MembersOutcome::NotAMember;
         }
         let namesake = self.by_name(new.name.as_str()).map(|record| record.id);
-        if let Some(id) = namesake
-            && id != new.id
-        {
+        if let Some(id) = namesake.filter(|id| *id != new.id) {
             return MembersOutcome::NameTaken { id };
         }
         let mut record = new.clone();

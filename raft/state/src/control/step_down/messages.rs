@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::control::cluster_generation::{ClusterGeneration, GenerationRank};
 
-/// A node's offer to step down, which the peer accepts if its own rank is higher.
+/// A node's offer to give up its Raft log after both nodes forced quorum. The peer accepts if its own log ranks higher.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct StepDownRequest {
     /// The ID of this offer to step down. It stays the same across retries, and is never reused for another offer.
@@ -16,20 +16,20 @@ pub struct StepDownRequest {
 /// The peer's reply to a [`StepDownRequest`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum StepDownReply {
-    /// The peer ranks higher and will not step down for the requester, which must step down.
+    /// The peer's Raft log wins, so the requester must give up its own.
     Accepted,
-    /// The requester ranks higher than the peer, so it does not step down and resumes committing.
+    /// The requester's Raft log wins, so it keeps the log and resumes committing.
     Refused,
     /// The peer cannot decide: it does not currently lead its group, or there is no conflict.
     RetryLater,
 }
 
-/// An input to the step-down state machine.
+/// An input to the state machine that decides which node gives up its Raft log after both have forced quorum.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Event {
     /// The commit index while this node leads its group, or `None` while it does not.
     CommitIndex(Option<u64>),
-    /// This node has joined or started another cluster generation.
+    /// This node has moved to another control group log (cluster generation), by joining it or by forcing quorum.
     GenerationChanged(ClusterGeneration),
     /// The peer reported its cluster generation and commit index, which decide which side steps down.
     PeerRank(GenerationRank),
@@ -40,9 +40,9 @@ pub enum Event {
         /// The final commit index.
         committed: u64,
     },
-    /// The peer sent a step-down request.
+    /// The peer offered to give up its Raft log for this node's.
     RequestReceived(StepDownRequest),
-    /// The peer replied to this node's step-down request.
+    /// The peer replied to this node's offer to give up its Raft log.
     ReplyReceived {
         /// The ID of the request that the reply is for.
         request_id: u64,
@@ -60,18 +60,18 @@ pub enum Action {
     StopProposals,
     /// Accept proposals again.
     ResumeProposals,
-    /// Send a step-down request to the peer.
+    /// Send the peer an offer to give up this node's Raft log.
     SendRequest(StepDownRequest),
-    /// Reply to the peer's step-down request.
+    /// Reply to the peer's offer to give up its Raft log.
     SendReply {
         /// The ID of the peer's request.
         request_id: u64,
         /// The reply to send.
         reply: StepDownReply,
     },
-    /// Stop the local control group, quarantine its data, and join the peer's cluster generation.
+    /// Stop the local control group, set its data aside for review, and join the peer's Raft log.
     StepDown {
-        /// The cluster generation to join.
+        /// The peer's control group log, which this node joins.
         to: ClusterGeneration,
     },
 }
