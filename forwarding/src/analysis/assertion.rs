@@ -71,20 +71,20 @@ impl Analysis {
             if target == DeliveryTarget::Router && !includes_router {
                 continue;
             }
-            let mut named =
+            let mut matching =
                 region.matching_flows(diagrams, sender, (conditions, DeliveryTarget::UNTRANSLATED));
             if expectation == Expectation::Never && target != DeliveryTarget::UNTRANSLATED {
                 let translated = region.matching_flows(diagrams, sender, (conditions, target));
-                named = diagrams.first_match(&[named, translated]);
+                matching = diagrams.first_match(&[matching, translated]);
             }
-            if named != Node::NONE {
+            if matching != Node::NONE {
                 result = AssertionResult::Holds;
             }
-            let breaking = match expectation {
-                Expectation::Never => diagrams.restrict(named, region.allowed),
-                Expectation::Always => diagrams.without(named, region.allowed),
+            let violating = match expectation {
+                Expectation::Never => diagrams.restrict(matching, region.allowed),
+                Expectation::Always => diagrams.without(matching, region.allowed),
             };
-            if let Some(flow) = example_flow(diagrams, breaking) {
+            if let Some(flow) = example_flow(diagrams, violating) {
                 let rule = diagrams.evaluate(region.rules, flow).rule_position();
                 let found = build_counterexample(reach, (sender, region), flow, rule);
                 return AssertionResult::Violated(Box::new(found));
@@ -101,30 +101,25 @@ fn build_counterexample(
     rule: Option<usize>,
 ) -> Counterexample {
     let (decider, target) = (reach.input.decider(), region.outcome.target);
-    let mut key = flow_key(
-        address_from_key(source),
-        address_from_key(destination),
-        transport,
-    );
+    let [source, destination] = [source, destination].map(address_from_key);
+    let mut key = flow_key(source, destination, transport);
     if matches!(key.protocol, Protocol::TCP | Protocol::UDP) {
         key.src.port = u16::try_from(port).unwrap_or(u16::MAX);
     }
     let policy = decider.policy();
     let from = crate::pipeline::policy_ingress(sender.interface);
-    let service = policy
-        .classify_flow(&from, &decider.service_key(&key))
-        .service;
+    let selection = policy.classify_flow(&from, &decider.service_key(&key));
+    let service = selection
+        .service
+        .filter(|_| target != DeliveryTarget::Router);
+    let rule = rule.and_then(|it| policy.firewall().rules().get(it));
     Counterexample {
         ingress: sender.interface.plan.name.clone(),
         tenant: sender.tenant.cloned(),
         key,
         target,
-        rule: rule
-            .and_then(|it| policy.firewall().rules().get(it))
-            .map(|it| it.number),
-        service: service
-            .filter(|_| target != DeliveryTarget::Router)
-            .map(|it| it.service.name.clone()),
+        rule: rule.map(|it| it.number),
+        service: service.map(|it| it.service.name.clone()),
         is_deliverable: region.outcome.is_deliverable,
     }
 }

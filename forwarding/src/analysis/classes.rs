@@ -5,8 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use session::policy::{
-    Classification, IPV4_KEY_RANGE, RangeSet, ServiceMatch, address_from_key, address_key,
-    protocol_keys, transport_key,
+    Classification, IPV4_KEY_RANGE, RangeSet, Service, ServiceMatch, ServiceRoute,
+    address_from_key, address_key, protocol_keys, transport_key,
 };
 use session::{PolicyIngress, Route};
 use types::{Endpoint, FlowKey, Giid, Hop, Name, Protocol};
@@ -144,14 +144,9 @@ impl AnalysisInput {
         let gateways = routes
             .flat_map(|it| it.path.target().hops())
             .filter_map(|it| it.gateway);
-        let prefixes = self
-            .routed_prefixes()
-            .chain(policy.member_prefixes())
-            .chain(mapped());
-        let classes = partition_by_prefix(
-            prefixes.chain(gateways.map(IpNet::from)),
-            &self.non_host_addresses(),
-        );
+        let prefixes = self.routed_prefixes().chain(policy.member_prefixes());
+        let prefixes = prefixes.chain(mapped()).chain(gateways.map(IpNet::from));
+        let classes = partition_by_prefix(prefixes, &self.non_host_addresses());
         let sampled = classes.into_iter().filter_map(|it| {
             let sample = address_from_key(lowest_value(&it)?);
             Some((sample, mapped().position(|net| net.contains(&sample)), it))
@@ -175,15 +170,8 @@ impl AnalysisInput {
                 let back = decider.return_hop(interface, &key).ok().map(kind);
                 let tenant = policy.tenant(&policy_ingress(interface), *sample);
                 let needs_learned_route = is_learnable && back.is_none();
-                let identity = (
-                    interface.port.0,
-                    tenant,
-                    sample.is_ipv6(),
-                    reply,
-                    back,
-                    *mapping,
-                    needs_learned_route,
-                );
+                let routing = (reply, back, *mapping, needs_learned_route);
+                let identity = (interface.port.0, tenant, sample.is_ipv6(), routing);
                 let (_, ranges) = senders.entry(identity).or_insert_with(|| {
                     let sender = SenderClass {
                         interface,
@@ -209,10 +197,10 @@ impl AnalysisInput {
     pub(super) fn destination_classes(&self) -> impl Iterator<Item = (RangeSet, IpAddr)> {
         let (policy, nat) = (self.decider().policy(), self.decider().policy().nat());
         let routes = policy.services().flat_map(service_routes);
-        let hosts = routes
-            .filter_map(|it| it.target)
-            .chain(self.topology.own_addresses());
-        let hosts = hosts.chain(self.topology.broadcast_addresses());
+        let targets = routes.filter_map(|it| it.target);
+        let hosts = targets
+            .chain(self.topology.own_addresses())
+            .chain(self.topology.broadcast_addresses());
         let interfaces = self.topology.interfaces.iter();
         let proxied = interfaces
             .filter_map(|it| nat.interface(it.plan.giid))
@@ -234,11 +222,8 @@ impl AnalysisInput {
                 IpNet::new(network, it.prefix_len()).ok()
             }));
         }
-        let classes = partition_by_prefix(
-            prefixes.into_iter().chain(public),
-            &self.ignored_addresses(),
-        )
-        .into_iter();
+        let prefixes = prefixes.into_iter().chain(public);
+        let classes = partition_by_prefix(prefixes, &self.ignored_addresses()).into_iter();
         classes.filter_map(|it| lowest_value(&it).map(|first| (it, address_from_key(first))))
     }
 
@@ -248,16 +233,13 @@ impl AnalysisInput {
         (addresses, sample_address): (RangeSet, IpAddr),
     ) -> DestinationClass<'_> {
         let (decider, policy) = (self.decider(), self.decider().policy());
-        let seen = decider
-            .service_key(&flow_key(sample_address, sample_address, 0))
-            .dst
-            .ip;
-        let (services, all) = (
-            policy.services_covering(seen),
-            valid_transports(sample_address.is_ipv4()),
-        );
+        let sample = flow_key(sample_address, sample_address, 0);
+        let inside_address = decider.service_key(&sample).dst.ip;
+        let services = policy.services_covering(inside_address);
+        let all = valid_transports(sample_address.is_ipv4());
         // The router's own address takes a flow unless a forward matches it before a 1:1 mapping is applied.
-        let unmapped = (seen != sample_address).then(|| policy.services_covering(sample_address));
+        let unmapped =
+            (inside_address != sample_address).then(|| policy.services_covering(sample_address));
         let starts = transport_boundaries(&all, services.iter().chain(unmapped.iter().flatten()));
         let anywhere = PolicyIngress {
             interface: Giid(0),
@@ -266,7 +248,7 @@ impl AnalysisInput {
         let mut groups = BTreeMap::<_, (Vec<_>, _)>::new();
         let intervals = starts.iter().zip(starts.iter().skip(1));
         for (&first, &next) in intervals.filter(|(it, _)| all.contains(**it)) {
-            let key = flow_key(sample_address, seen, first);
+            let key = flow_key(sample_address, inside_address, first);
             let Classification { service, .. } = policy.classify_flow(&anywhere, &key);
             // A forward may translate each port differently, and peers carry no portless protocol.
             let part = match service.map(|it| it.service) {
@@ -312,15 +294,11 @@ fn transport_boundaries<'a>(
         let keys = ports.flat_map(|port| ported.map(|it| transport_key(it, port)));
         ranges.extend(keys.map(|it| (it, it)));
     }
-    ranges
-        .into_iter()
-        .flat_map(|(first, last)| [first, last + 1])
-        .collect()
+    let bounds = |(first, last): (u128, u128)| [first, last + 1];
+    ranges.into_iter().flat_map(bounds).collect()
 }
 
-pub(super) fn service_routes(
-    service: &session::policy::Service,
-) -> &[session::policy::ServiceRoute] {
+pub(super) fn service_routes(service: &Service) -> &[ServiceRoute] {
     match &service.route {
         Route::ServiceRoutes(set) => &set.routes,
         Route::Fib | Route::SvrPeers(_) => &[],

@@ -30,7 +30,7 @@ pub struct FlowFormatter {
 }
 
 impl FlowFormatter {
-    /// Creates a formatter for `sites`. Each address set in `names` is printed as its name.
+    /// Creates a formatter for `sites`. Each address set in `named_sets` is printed as its name.
     pub fn new(sites: &[&AnalysisInput], named_sets: Vec<(RangeSet, String)>) -> Self {
         let special = sites.iter().map(|it| it.non_host_addresses());
         let non_host_addresses = special.fold(RangeSet::default(), |all, it| all.union(&it));
@@ -62,11 +62,8 @@ impl FlowFormatter {
                 ChangeKind::Loses | ChangeKind::LosesSomePaths => "lose",
             };
             let ending = if who.len() == 1 { "s" } else { "" };
-            Some(format!(
-                "{} {verb}{ending} {}",
-                join_abbreviated(who),
-                key.1
-            ))
+            let (who, what) = (join_abbreviated(who), key.1);
+            Some(format!("{who} {verb}{ending} {what}"))
         };
         order.into_iter().filter_map(sentence).collect()
     }
@@ -81,10 +78,10 @@ impl FlowFormatter {
             None => format!("anyone on {}", change.ingress),
         };
         let sources = &change.flows.sources;
+        let family = family_addresses(sources.intersects_range(IPV4_KEY_RANGE));
         let others = change
             .tenant_sources
-            .intersection(&family_addresses(sources.intersects_range(IPV4_KEY_RANGE)));
-        let others = others
+            .intersection(&family)
             .difference(sources)
             .difference(&self.non_host_addresses);
         if others.is_empty() {
@@ -119,16 +116,10 @@ impl FlowFormatter {
         }
         let exact =
             || join_abbreviated(&self.address_labels(&flows.destinations, &RangeSet::default()));
+        let hosts = flows.destinations.difference(&self.non_host_addresses);
         let to = match *target {
             DeliveryTarget::Router => format!("the router at {}", exact()),
-            DeliveryTarget::Host(..)
-                if flows
-                    .destinations
-                    .difference(&self.non_host_addresses)
-                    .is_empty() =>
-            {
-                exact()
-            }
+            DeliveryTarget::Host(..) if hosts.is_empty() => exact(),
             DeliveryTarget::Host(..) => self.describe_destinations(&flows.destinations, is_ipv4),
         };
         let names: Vec<_> = change.egress.iter().map(ToString::to_string).collect();
@@ -163,10 +154,8 @@ impl FlowFormatter {
     }
 
     fn host_labels(&self, set: &RangeSet) -> Vec<String> {
-        self.address_labels(
-            &set.difference(&self.non_host_addresses),
-            &self.non_host_addresses,
-        )
+        let gaps = &self.non_host_addresses;
+        self.address_labels(&set.difference(gaps), gaps)
     }
 
     /// Formats the addresses of `set` as names, prefixes and ranges. These may also cover addresses in `gaps`, but no
@@ -183,11 +172,9 @@ impl FlowFormatter {
             }
         }
         let joined = rest.union(gaps);
-        let ranges = joined.ranges().iter();
-        for &range in ranges
-            .filter(|it| rest.intersects_range(**it))
-            .take(MAX_DESCRIBED_RANGES)
-        {
+        let is_used = |it: &&Range| rest.intersects_range(**it);
+        let ranges = joined.ranges().iter().filter(is_used);
+        for &range in ranges.take(MAX_DESCRIBED_RANGES) {
             let part = rest.intersection(&range.into());
             let Some(((first, _), (_, last))) = part.ranges().first().zip(part.ranges().last())
             else {
@@ -197,10 +184,8 @@ impl FlowFormatter {
             let hull = covering_prefix(first, last).filter(|it| {
                 range.0 <= address_key(it.network()) && address_key(it.broadcast()) <= range.1
             });
-            let prefixes: Vec<_> = hull.map_or_else(
-                || subnets_in_range(first, last).take(3).collect(),
-                |it| vec![it],
-            );
+            let subnets = || subnets_in_range(first, last).take(3).collect();
+            let prefixes: Vec<_> = hull.map_or_else(subnets, |it| vec![it]);
             match prefixes[..] {
                 _ if first == last => items.push(first.to_string()),
                 [_] | [_, _] => items.extend(prefixes.iter().map(prefix_text)),
@@ -290,18 +275,14 @@ fn transport_labels(keys: &RangeSet) -> Vec<String> {
         let (first, last) = protocol_keys(protocol);
         let others = RangeSet::from((first + 1, last)).difference(&own);
         let spans = |set: &RangeSet| -> Vec<_> {
-            let ranges = set.ranges().iter();
-            ranges
-                .map(|it| range_text((it.0 - first, it.1 - first)))
-                .collect()
+            let text = |it: &Range| range_text((it.0 - first, it.1 - first));
+            set.ranges().iter().map(text).collect()
         };
         if others.is_empty() {
             items.push(name);
         } else if others.ranges().len() < own.ranges().len() {
-            items.push(format!(
-                "{name} (not {})",
-                join_abbreviated(&spans(&others))
-            ));
+            let excluded = join_abbreviated(&spans(&others));
+            items.push(format!("{name} (not {excluded})"));
         } else {
             items.extend(spans(&own).iter().map(|it| format!("{name} {it}")));
         }

@@ -190,10 +190,8 @@ impl Diagrams {
         let (mut seen, mut positions) = (HashSet::default(), BTreeSet::new());
         while let Some(node) = nodes.pop() {
             positions.extend(node.rule_position());
-            let edges = self
-                .branch_of(node)
-                .into_iter()
-                .flat_map(|it| it.edges.iter());
+            let branch = self.branch_of(node).into_iter();
+            let edges = branch.flat_map(|it| it.edges.iter());
             nodes.extend(edges.map(|(_, child)| *child).filter(|it| seen.insert(*it)));
         }
         positions
@@ -232,10 +230,8 @@ impl Diagrams {
             }
             first = last.saturating_add(1);
         }
-        let groups = by_child.into_iter();
-        let mut groups: Vec<_> = groups
-            .map(|(child, it)| (RangeSet::from_iter(it), child))
-            .collect();
+        let group = |(child, ranges)| (RangeSet::from_iter(ranges), child);
+        let mut groups: Vec<_> = by_child.into_iter().map(group).collect();
         groups.sort_unstable();
         groups
     }
@@ -244,7 +240,8 @@ impl Diagrams {
         if let Some(result) = operation.terminal_case(left, right) {
             return result;
         }
-        if let Some(result) = self.operation_cache.get(&(operation, left, right)) {
+        let key = (operation, left, right);
+        if let Some(result) = self.operation_cache.get(&key) {
             return *result;
         }
         if !self.spend_steps(2) {
@@ -262,8 +259,7 @@ impl Diagrams {
             at_right += usize::from(other.0 == last);
         }
         let result = self.intern_branch(field, edges);
-        self.operation_cache
-            .insert((operation, left, right), result);
+        self.operation_cache.insert(key, result);
         result
     }
 

@@ -93,28 +93,19 @@ impl Analysis {
                 if flows == Node::NONE {
                     continue;
                 }
-                let all = if kind == ChangeKind::Loses {
-                    &old_tenants
-                } else {
-                    &new_tenants
+                let (all, denying) = match kind {
+                    ChangeKind::Gains => (&new_tenants, None),
+                    ChangeKind::Loses => (&old_tenants, None),
+                    ChangeKind::GainsOtherPaths => (&new_tenants, Some(old)),
+                    ChangeKind::LosesSomePaths => (&new_tenants, Some(new)),
                 };
-                let denying = if kind == ChangeKind::LosesSomePaths {
-                    new
-                } else {
-                    old
-                };
-                let is_partial = matches!(
-                    kind,
-                    ChangeKind::LosesSomePaths | ChangeKind::GainsOtherPaths
-                );
                 for (tenant, sources) in all.get(ingress).into_iter().flatten() {
                     let senders = diagrams.flows_from(sources);
                     let flows = diagrams.restrict(flows, senders);
                     let has_other_interfaces =
                         all.values().filter(|it| it.contains_key(tenant)).count() > 1;
                     for flows in diagrams.split_into_boxes(flows, limit) {
-                        let egress =
-                            is_partial.then(|| denying_egresses(diagrams, denying, *key, &flows));
+                        let egress = denying.map(|it| denying_egresses(diagrams, it, *key, &flows));
                         changes.push(AccessChange {
                             kind,
                             ingress: (*ingress).clone(),
@@ -182,17 +173,12 @@ fn comparable_access<'a>(
     other: &Reachability<'_>,
 ) -> BTreeMap<(&'a Name, DeliveryTarget), FlowAccess> {
     let hostless = other.input.non_host_addresses();
-    let left_out = diagrams.flows_to(
-        &other
-            .inner_addresses
-            .difference(&reach.inner_addresses)
-            .union(&hostless),
-    );
+    let internal = other.inner_addresses.difference(&reach.inner_addresses);
+    let left_out = diagrams.flows_to(&internal.union(&hostless));
     let mut parts = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
     for (sender, region) in reach.regions().filter(|(_, it)| it.outcome.is_deliverable) {
-        let (allowed, denied) = parts
-            .entry((&sender.interface.plan.name, region.outcome.target))
-            .or_default();
+        let key = (&sender.interface.plan.name, region.outcome.target);
+        let (allowed, denied) = parts.entry(key).or_default();
         allowed.push(region.allowed);
         denied.push(diagrams.without(region.flows, region.allowed));
     }

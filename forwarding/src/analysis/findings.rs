@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use session::Route;
 use session::policy::{
-    Action, FirewallRule, RangeSet, Service, address_key, protocol_keys, transport_key,
+    Action, FirewallRule, RangeSet, Service, Transport, address_key, protocol_keys, transport_key,
 };
 use types::{DropReason, Endpoint, FlowKey, Name};
 
@@ -116,7 +116,7 @@ impl<'a> ServiceObservations<'a> {
             for wider in denying.iter().filter(|it| it.service.name != *name) {
                 let keys = wider
                     .transport
-                    .map_or_else(RangeSet::all, session::policy::Transport::to_range_set);
+                    .map_or_else(RangeSet::all, Transport::to_range_set);
                 // A denial in an Internet service is not meant to cover internal networks or port forwards.
                 let is_internet = wider.prefix_len == 0
                     && wider.transport.is_none()
@@ -159,9 +159,8 @@ impl<'a> ServiceObservations<'a> {
             && let Some(egress) = site.topology.by_giid(hop.interface)
         {
             let tenants = sender.tenant.zip(egress.plan.tenant.as_ref());
-            used.joined_tenants = used
-                .joined_tenants
-                .or(tenants.filter(|(from, to)| from != to));
+            let tenants = tenants.filter(|(from, to)| from != to);
+            used.joined_tenants = used.joined_tenants.or(tenants);
         }
     }
 
@@ -195,10 +194,8 @@ impl Analysis {
             *sources = sources.union(&sender.sources);
         }
         let ServiceObservations { services, overlaps } = &reach.observations;
-        let reachable = services
-            .iter()
-            .filter(|(_, it)| it.families != (false, false));
-        for (name, used) in reachable {
+        let is_reachable = |it: &ServiceUse<'_>| it.families != (false, false);
+        for (name, used) in services.iter().filter(|(_, it)| is_reachable(it)) {
             let service = (*name).clone();
             all.extend(used.shadowed_entries(&tenants));
             if let Some((from, to)) = used.joined_tenants {
@@ -233,9 +230,8 @@ impl Analysis {
         let [delivering, deciding] = [true, false].map(|needs_path| {
             let regions = reach.regions.iter();
             let regions = regions.filter(|it| it.outcome.is_deliverable || !needs_path);
-            let nodes = regions
-                .map(|it| self.diagrams.restrict(it.rules, it.flows))
-                .collect();
+            let nodes = regions.map(|it| self.diagrams.restrict(it.rules, it.flows));
+            let nodes = nodes.collect();
             self.diagrams.rule_positions(nodes)
         });
         let mut findings = BTreeSet::new();
@@ -243,9 +239,8 @@ impl Analysis {
             if findings.len() == MAX_EXPLAINED_RULES {
                 break;
             } else if !deciding.contains(&position) {
-                let shadow = self
-                    .find_shadowing_rule(reach, rule)
-                    .and_then(|it| rules.get(it));
+                let shadow = self.find_shadowing_rule(reach, rule);
+                let shadow = shadow.and_then(|it| rules.get(it));
                 let rule = rule.number;
                 findings.insert(match shadow.map(|it| it.number) {
                     Some(shadowed_by) => PolicyFinding::ShadowedRule { rule, shadowed_by },
@@ -277,14 +272,10 @@ impl Analysis {
             if !decider.is_uplink(ingress) || !self.diagrams.spend_steps(rules.len() / 8) {
                 continue;
             }
-            for flows in self
-                .diagrams
-                .split_into_boxes(region.allowed, MAX_EXPLAINED_RULES)
-            {
-                for (rule, transports) in rules
-                    .iter()
-                    .filter(|(it, _)| it.conditions.matches_sender(ingress, sender.tenant))
-                {
+            let applies = |it: &FirewallRule| it.conditions.matches_sender(ingress, sender.tenant);
+            let diagrams = &self.diagrams;
+            for flows in diagrams.split_into_boxes(region.allowed, MAX_EXPLAINED_RULES) {
+                for (rule, transports) in rules.iter().filter(|(it, _)| applies(it)) {
                     let target = missed_target((rule, transports), &flows, (address, port));
                     findings.extend(target.map(|target| PolicyFinding::RuleMissesPortForward {
                         rule: rule.number,
@@ -322,9 +313,8 @@ fn missed_target(
         split_transport_key(lowest_value(&transports.intersection(&flows.transports))?);
     let target = Endpoint::new(address, port.unwrap_or(public_port));
     let destination = &rule.conditions.destination;
-    let names_ports = !RangeSet::from(protocol_keys(protocol))
-        .difference(transports)
-        .is_empty();
+    let all_ports = RangeSet::from(protocol_keys(protocol));
+    let names_ports = !all_ports.difference(transports).is_empty();
     let is_missed = if destination.matches(address_key(address)) {
         !transports.contains(transport_key(protocol, target.port))
     } else {
@@ -351,10 +341,8 @@ impl ServiceUse<'_> {
         }
         let (mut deciding, mut outranked) = (BTreeSet::new(), BTreeMap::new());
         for (tenant, sources) in tenants {
-            let (sources, parts) = (
-                self.sources_in_families(sources),
-                access.sources_per_rule(*tenant),
-            );
+            let sources = self.sources_in_families(sources);
+            let parts = access.sources_per_rule(*tenant);
             for ((position, entry), part) in entries.iter().enumerate().zip(&parts) {
                 if part.intersects(&sources) {
                     deciding.insert(position);
@@ -368,9 +356,7 @@ impl ServiceUse<'_> {
                 outranked.extend(opposite.map(|(_, by)| (position, by)));
             }
         }
-        let unused = outranked
-            .into_iter()
-            .filter(|(position, _)| !deciding.contains(position));
+        outranked.retain(|position, _| !deciding.contains(position));
         let finding = |(position, by): (usize, &session::policy::RuleLabel)| {
             let entry = rules.get(position)?.text.clone();
             Some(PolicyFinding::ShadowedEntry {
@@ -379,7 +365,7 @@ impl ServiceUse<'_> {
                 shadowed_by: by.text.clone(),
             })
         };
-        unused.filter_map(finding).collect()
+        outranked.into_iter().filter_map(finding).collect()
     }
 
     /// Finds a denial in the less specific service `wider` that this service overrides. An entry that names the same
@@ -396,10 +382,8 @@ impl ServiceUse<'_> {
             (entry.prefix.map(|it| it.prefix_len()), tenant_len)
         };
         tenants.iter().find_map(|(tenant, sources)| {
-            let (sources, parts) = (
-                self.sources_in_families(sources),
-                access.sources_per_rule(*tenant),
-            );
+            let sources = self.sources_in_families(sources);
+            let parts = access.sources_per_rule(*tenant);
             let denied = wider.access.sources_per_rule(*tenant);
             let position = denying_entries(wider).find(|position| {
                 let Some(denied) = denied.get(*position).map(|it| it.intersection(&sources)) else {

@@ -74,7 +74,7 @@ struct RegionBuilder<'a, 'd> {
 }
 
 impl Analysis {
-    /// Computes the outcome of every possible flow through `site`, and which flows are allowed.
+    /// Computes the outcome of every possible flow through the node `input`, and which flows are allowed.
     pub fn analyze<'a>(&mut self, input: &'a AnalysisInput) -> Reachability<'a> {
         let mut rules = input.decider().policy().firewall().rules().iter();
         let mut builder = RegionBuilder {
@@ -165,8 +165,8 @@ impl<'a> RegionBuilder<'a, '_> {
     /// Every path that the flow `key` can take.
     fn deliveries(&self, selection: Classification<'a>, key: &FlowKey) -> Vec<Delivery<'a>> {
         let decider = self.input.decider();
-        let seen = decider.service_key(key);
-        let configured = decider.all_egresses(selection, &seen);
+        let inside = decider.service_key(key);
+        let configured = decider.all_egresses(selection, &inside);
         let mut egresses: Vec<_> = configured.into_iter().map(Some).collect();
         let follows_fib = selection.service.is_none_or(|it| {
             let mut routes = service_routes(it.service).iter();
@@ -175,19 +175,16 @@ impl<'a> RegionBuilder<'a, '_> {
         });
         let may_learn = follows_fib
             && !self.input.dynamic_route_interfaces.is_empty()
-            && self.input.is_unrouted(seen.dst.ip);
-        let learning = self
-            .input
-            .dynamic_route_interfaces
-            .iter()
-            .filter(|_| may_learn);
+            && self.input.is_unrouted(inside.dst.ip);
+        let learning = self.input.dynamic_route_interfaces.iter();
+        let learning = learning.filter(|_| may_learn);
         let learned = learning.map(|&interface| Egress {
             route: None,
             hop: Hop {
                 interface,
-                neighbor: seen.dst.ip,
+                neighbor: inside.dst.ip,
             },
-            destination: seen.dst,
+            destination: inside.dst,
             pool: None,
             is_live: true,
         });
@@ -202,7 +199,7 @@ impl<'a> RegionBuilder<'a, '_> {
             let delivery = decider.delivery_via(selection, key, egress);
             let before = all.len();
             if delivery.no_service_reason.is_some() {
-                let routed = decider.fib_egresses(seen.dst).chain(learned.clone());
+                let routed = decider.fib_egresses(inside.dst).chain(learned.clone());
                 all.extend(routed.map(|it| Delivery {
                     egress: Some(it),
                     ..delivery
@@ -226,19 +223,13 @@ impl<'a> RegionBuilder<'a, '_> {
         let decider = self.input.decider();
         let path = if delivery.is_to_peer() {
             let back = decider.reverse_hop(sender.interface, key).map(drop);
-            let carried = if key.protocol.is_portless() {
+            if back.is_err() && !sender.needs_learned_route {
+                back
+            } else if key.protocol.is_portless() {
                 Err(DropReason::UnsupportedProtocol)
             } else {
                 Ok(())
-            };
-            back.or_else(|it| {
-                if sender.needs_learned_route {
-                    Ok(())
-                } else {
-                    Err(it)
-                }
-            })
-            .and(carried)
+            }
         } else {
             match decider.session_path(sender.interface, key, delivery) {
                 Err(DropReason::MartianSource) if sender.needs_learned_route => Ok(()),
@@ -248,9 +239,9 @@ impl<'a> RegionBuilder<'a, '_> {
         if path == Err(DropReason::MartianSource) {
             return None;
         }
-        let seen = decider.service_key(key).dst;
-        let translated = delivery.egress.map_or(seen, |it| it.destination);
-        let address = if translated.ip != seen.ip {
+        let inside = decider.service_key(key).dst;
+        let translated = delivery.egress.map_or(inside, |it| it.destination);
+        let address = if translated.ip != inside.ip {
             Translation::Fixed(translated.ip)
         } else if let Some(it) = decider.policy().nat().mapping_of(key.dst.ip) {
             Translation::Mapped {
@@ -260,15 +251,12 @@ impl<'a> RegionBuilder<'a, '_> {
         } else {
             Translation::None
         };
-        let admitted = delivery
-            .service()
-            .map(|it| self.allowed_flows(&it.access, sender.tenant));
+        let service = delivery.service();
+        let admitted = service.map(|it| self.allowed_flows(&it.access, sender.tenant));
         let egress = delivery.egress.map(|it| it.hop.interface);
+        let port = Some(translated.port).filter(|it| *it != inside.port);
         let outcome = RoutingOutcome {
-            target: DeliveryTarget::Host(
-                address,
-                Some(translated.port).filter(|it| *it != seen.port),
-            ),
+            target: DeliveryTarget::Host(address, port),
             egress: egress.filter(|_| self.has_egress_conditions),
             is_deliverable: path.is_ok() && delivery.drop_reason.is_none(),
             allowed_by_default: admitted.unwrap_or(Node::NONE),
@@ -319,16 +307,14 @@ impl<'a> RegionBuilder<'a, '_> {
 
     /// The flows of `tenant` that `access` admits.
     fn allowed_flows(&mut self, access: &'a Access, tenant: Option<&'a Name>) -> Node {
-        *self
-            .access_cache
-            .entry((access, tenant))
-            .or_insert_with(|| {
-                let parts = access.sources_per_rule(tenant);
-                let numbered = parts.iter().enumerate();
-                let allowed = numbered.filter(|(position, _)| access.allows(*position));
-                self.diagrams
-                    .flows_from(&allowed.flat_map(|(_, it)| it.ranges()).copied().collect())
-            })
+        let entry = self.access_cache.entry((access, tenant));
+        *entry.or_insert_with(|| {
+            let parts = access.sources_per_rule(tenant);
+            let numbered = parts.iter().enumerate();
+            let allowed = numbered.filter(|(position, _)| access.allows(*position));
+            self.diagrams
+                .flows_from(&allowed.flat_map(|(_, it)| it.ranges()).copied().collect())
+        })
     }
 
     fn add_regions(
@@ -402,9 +388,8 @@ impl<'a> RegionBuilder<'a, '_> {
 impl<'a> Reachability<'a> {
     /// Iterates over all flow regions, each with the class of senders that it belongs to.
     pub(super) fn regions(&self) -> impl Iterator<Item = (&SenderClass<'a>, &FlowRegion)> {
-        self.regions
-            .iter()
-            .filter_map(|it| Some((self.senders.get(it.sender_index)?, it)))
+        let regions = self.regions.iter();
+        regions.filter_map(|it| Some((self.senders.get(it.sender_index)?, it)))
     }
 }
 

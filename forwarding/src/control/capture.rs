@@ -74,11 +74,8 @@ impl Capture {
     pub fn start(data_plane: &Handle, options: CaptureOptions) -> Result<Self, CaptureError> {
         let (context, clock) = (Arc::clone(&data_plane.0), data_plane.0.factory.clock);
         let tap = Arc::new(Tap::new(options.clone()));
-        let slot = &context.shared.capture_tap;
-        if slot
-            .compare_and_swap(&None::<Arc<Tap>>, Some(Arc::clone(&tap)))
-            .is_some()
-        {
+        let (slot, new) = (&context.shared.capture_tap, Some(Arc::clone(&tap)));
+        if slot.compare_and_swap(&None::<Arc<Tap>>, new).is_some() {
             return Err(CaptureError::Busy);
         }
         let output = Arc::new(Mutex::new(CaptureOutput {
@@ -88,10 +85,8 @@ impl Capture {
         let topology = Arc::clone(&context.running_plan.load().topology);
         let first = topology.interfaces.first().map(|it| it.plan.giid);
         let first = options.interface.or(first).unwrap_or(Giid(0));
-        let unix_offset_ns = clock
-            .unix_millis()
-            .saturating_mul(1_000_000)
-            .wrapping_sub(now_ns());
+        let unix_ns = clock.unix_millis().saturating_mul(1_000_000);
+        let unix_offset_ns = unix_ns.wrapping_sub(now_ns());
         let name = interface_name(&context, first);
         let mut collector = CaptureCollector {
             deadline: clock.now() + options.duration,
@@ -103,9 +98,8 @@ impl Capture {
             context,
         };
         collector.start_fast_path()?;
-        let thread = thread::Builder::new()
-            .name("capture".to_owned())
-            .spawn(|| collector.run())?;
+        let builder = thread::Builder::new().name("capture".to_owned());
+        let thread = builder.spawn(|| collector.run())?;
         Ok(Self {
             output,
             clock,
@@ -125,9 +119,8 @@ impl Capture {
 
     /// The time since the capture's output was last read.
     pub fn idle_time(&self) -> Duration {
-        self.clock
-            .now()
-            .saturating_since(self.output.lock().read_at)
+        let now = self.clock.now();
+        now.saturating_since(self.output.lock().read_at)
     }
 
     /// Ends the capture. Its packets stay readable.
@@ -173,16 +166,15 @@ impl CaptureCollector {
 
     /// Restarts the fast-path capture if a commit has moved the captured interface to another device slot.
     fn follow_interface(&mut self) -> Result<(), LoadError> {
-        let options = &self.tap.options;
-        let place = options
-            .interface
-            .and_then(|it| self.context.shared.fast_path()?.device_slot(it));
-        if std::mem::replace(&mut self.device_slot, place) != place
+        let (options, shared) = (&self.tap.options, &self.context.shared);
+        let device_slot = |it| shared.fast_path()?.device_slot(it);
+        let slot = options.interface.and_then(device_slot);
+        if std::mem::replace(&mut self.device_slot, slot) != slot
             && let Some(kernel) = &mut self.xdp_capture
         {
             kernel.stop();
-            if place.is_some() {
-                kernel.start(&options.filter.encode(), place, options.snap_length)?;
+            if slot.is_some() {
+                kernel.start(&options.filter.encode(), slot, options.snap_length)?;
             }
         }
         Ok(())
@@ -198,16 +190,12 @@ impl CaptureCollector {
             let until_ns = end.map_or(now_ns().saturating_sub(REORDER_DELAY_NS), |_| u64::MAX);
             self.read_fast_path();
             self.tap.drain().for_each(|it| self.file.stage(it));
-            let data = self
-                .file
-                .flush(until_ns, unread, |it| interface_name(&self.context, it));
+            let name = |giid| interface_name(&self.context, giid);
+            let data = self.file.flush(until_ns, unread, name);
             self.file.end = self.file.end.or(end);
-            let lost = self.file.lost
-                + self.tap.lost_frames()
-                + self
-                    .xdp_capture
-                    .as_ref()
-                    .map_or(0, xdp::Capture::lost_frames);
+            let kernel = self.xdp_capture.as_ref();
+            let kernel_lost = kernel.map_or(0, xdp::Capture::lost_frames);
+            let lost = self.file.lost + self.tap.lost_frames() + kernel_lost;
             let mut output = self.output.lock();
             output.unread.extend(data);
             output.status = CaptureStatus {
@@ -240,10 +228,8 @@ impl CaptureCollector {
             if sample.is_unfiltered && !self.tap.options.filter.matches(sample.frame) {
                 return;
             }
-            let Some(interface) = *interfaces
-                .entry(sample.slot)
-                .or_insert_with(|| fast_path.interface_at(sample.slot))
-            else {
+            let find = || fast_path.interface_at(sample.slot);
+            let Some(interface) = *interfaces.entry(sample.slot).or_insert_with(find) else {
                 self.file.lost += 1;
                 return;
             };
@@ -273,7 +259,6 @@ impl Drop for CaptureCollector {
 
 fn interface_name(context: &Context, giid: Giid) -> String {
     let live = context.running_plan.load();
-    live.topology
-        .by_giid(giid)
-        .map_or_else(|| giid.0.to_string(), |it| it.plan.name.to_string())
+    let interface = live.topology.by_giid(giid);
+    interface.map_or_else(|| giid.0.to_string(), |it| it.plan.name.to_string())
 }

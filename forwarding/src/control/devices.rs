@@ -21,7 +21,6 @@ pub(crate) struct PreparedDevices {
 }
 
 impl PreparedDevices {
-    /// The MTU of each device, in plan order.
     pub(crate) fn mtus(&self) -> impl Iterator<Item = u16> {
         self.devices.iter().map(|device| device.mtu)
     }
@@ -70,13 +69,12 @@ impl PreparedDevices {
         plan: &Plan,
         before: &RunningPlan,
     ) -> Option<(Name, String)> {
-        let mut stopped = plan.interfaces.iter().filter_map(|interface| {
+        plan.interfaces.iter().find_map(|interface| {
             let why = self.errors.get(&interface.giid)?;
             let runs = !before.prepared.errors.contains_key(&interface.giid);
             let is_known = before.topology.by_giid(interface.giid).is_some();
             (runs && is_known).then(|| (interface.name.clone(), why.clone()))
-        });
-        stopped.next()
+        })
     }
 
     /// Logs the interfaces whose service state has changed since `before`, and the devices whose MTU is below the
@@ -106,7 +104,6 @@ impl PreparedDevices {
         }
     }
 
-    /// The MAC address of each device, in plan order.
     pub(crate) fn macs(&self) -> Vec<MacAddr> {
         self.devices.iter().map(|device| device.mac).collect()
     }
@@ -124,11 +121,6 @@ impl PreparedDevices {
             *entry.or_insert_with(|| devices.lookup(interface)) == Some(*device)
         })
     }
-}
-
-/// An interface's counters, one set for each worker.
-pub(crate) fn new_counters(workers: usize) -> Vec<Arc<InterfaceCounters>> {
-    (0..workers).map(|_| Arc::default()).collect()
 }
 
 /// The data plane's running configuration, with its devices and interface counters.
@@ -151,11 +143,10 @@ impl RunningPlan {
 
     /// The device that `interface` runs on; `None` while it is out of service.
     pub(crate) fn device(&self, interface: &InterfacePlan) -> Option<Device> {
-        let running = self.topology.interfaces.iter().zip(&self.prepared.devices);
-        let is_its =
+        let mut running = self.topology.interfaces.iter().zip(&self.prepared.devices);
+        let is_same =
             |plan: &InterfacePlan| (plan.giid, &plan.device) == (interface.giid, &interface.device);
-        let mut running = running.filter(|(running, _)| is_its(&running.plan));
-        let (_, device) = running.next()?;
+        let (_, device) = running.find(|(it, _)| is_same(&it.plan))?;
         (*device != Device::NONE).then_some(*device)
     }
 }

@@ -2,6 +2,7 @@
 
 use core::sync::atomic::Ordering;
 use std::io;
+use std::net::IpAddr;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
@@ -116,7 +117,7 @@ impl FabricAgent {
                     }
                 }
             }
-            self.flush();
+            self.flush_send_ports();
         }
     }
 
@@ -156,35 +157,33 @@ impl FabricAgent {
                 }
             }
             Message::Frame {
-                reason: relay_reason,
+                reason,
                 interface,
                 offload,
                 frame,
-            } => self.relay_frame((relay_reason, interface), (frame, offload), now),
+            } => self.relay_frame((reason, interface), (frame, offload), now),
         }
     }
 
     /// Relays a frame from the peer: out of a local link that serves the peer, or into the session processors.
     fn relay_frame(
         &mut self,
-        (relay_reason, interface): (RelayReason, Giid),
+        (reason, interface): (RelayReason, Giid),
         (frame, offload): (&[u8], [u8; OFFLOAD_LEN]),
         now: Instant,
     ) {
         let offload = VnetHeader::from_peer(offload).offload();
-        let stage = match (relay_reason, self.serving_peer.get(&interface)) {
+        let stage = match (reason, self.serving_peer.get(&interface)) {
             (RelayReason::SessionOwner, _) => PipelineStage::FromPeer,
             (RelayReason::SharedLink, Some(&(device, vlan))) => {
                 let sender = self.send_ports.get(&device);
                 if sender.is_some_and(|it| it.last_interface != interface) {
-                    self.flush();
+                    self.flush_send_ports();
                 }
-                if let Some(SendPort {
-                    last_interface,
-                    port: Ok(port),
-                }) = self.send_ports.get_mut(&device)
+                if let Some(sender) = self.send_ports.get_mut(&device)
+                    && let Ok(port) = &mut sender.port
                 {
-                    *last_interface = interface;
+                    sender.last_interface = interface;
                     return self.tagger.queue(port.as_mut(), vlan, frame, offload);
                 }
                 return self.count_drops(DropReason::EgressDown, 1);
@@ -199,17 +198,12 @@ impl FabricAgent {
             .inject((interface, stage), (frame, offload), now);
     }
 
-    /// Flushes the peer's queued frames to the local devices, and updates their counters.
-    fn flush(&mut self) {
-        let (mut refused, mut down) = (0, 0);
+    fn flush_send_ports(&mut self) {
+        let (fabric, mut refused, mut down) = (&self.context.shared.fabric, 0, 0);
         for sender in self.send_ports.values_mut() {
             if let Ok(port) = &mut sender.port {
                 let flushed = port.flush();
-                let usage = self
-                    .context
-                    .shared
-                    .fabric
-                    .interface_usage(sender.last_interface);
+                let usage = fabric.interface_usage(sender.last_interface);
                 usage.counters.tx_packets.add(flushed.packets);
                 usage.counters.tx_bytes.add(flushed.bytes);
                 usage.counters.tx_drops.add(flushed.refused + flushed.down);
@@ -225,13 +219,11 @@ impl FabricAgent {
     /// peer.
     fn poll_links(&mut self, channel: &PeerChannel, now: Instant) {
         let live = self.context.running_plan.load_full();
-        let parts = self.context.gates.forwarding_states();
+        let roles = self.context.gates.forwarding_states();
         if channel.needs_announcement.swap(false, Ordering::AcqRel) {
-            self.polls_via_peer
-                .values_mut()
-                .for_each(|polls| *polls = 0);
+            self.polls_via_peer.values_mut().for_each(|it| *it = 0);
         }
-        let terms = self.decide_link_sharing(&live, &parts, now);
+        let sharing = self.decide_link_sharing(&live, &roles, now);
         self.send_ports
             .retain(|device, _| self.serving_peer.values().any(|(it, _)| it == device));
         let shared = &self.context.shared;
@@ -242,18 +234,18 @@ impl FabricAgent {
         }
         // With several groups, keep sending, so that both nodes always know whether the fabric works.
         let is_silent =
-            terms == LinkSharing::default() && !self.context.gates.has_multiple_groups();
+            sharing == LinkSharing::default() && !self.context.gates.has_multiple_groups();
         if !is_silent || self.has_advertised_links {
             self.link_selector
-                .send_keepalives(channel, &terms, &mut self.datagram, now);
+                .send_keepalives(channel, &sharing, &mut self.datagram, now);
         }
         self.has_advertised_links = !is_silent;
         self.link_selector.select_link(channel, now);
         let is_busy =
             !is_silent || !self.serving_peer.is_empty() || !self.polls_via_peer.is_empty();
-        let is_leaving = parts.any(|part| matches!(part, ForwardingState::Draining(_)));
+        let is_draining = roles.any(|role| matches!(role, ForwardingState::Draining(_)));
         self.next_poll_at = now
-            + match (is_leaving, is_busy) {
+            + match (is_draining, is_busy) {
                 (true, _) => DRAIN_POLL_INTERVAL,
                 (false, true) => POLL_INTERVAL,
                 (false, false) => IDLE_POLL_INTERVAL,
@@ -263,14 +255,12 @@ impl FabricAgent {
     fn decide_link_sharing(
         &mut self,
         live: &RunningPlan,
-        parts: &PerGroup<ForwardingState>,
+        roles: &PerGroup<ForwardingState>,
         now: Instant,
     ) -> LinkSharing {
-        let peer_terms = self.peer_sharing.as_ref();
-        let peer_terms = peer_terms.filter(|(_, at)| now.saturating_since(*at) < HOLD_TIME);
-        let peer_terms = peer_terms
-            .map(|(terms, _)| terms.clone())
-            .unwrap_or_default();
+        let peer_links = self.peer_sharing.as_ref();
+        let peer_links = peer_links.filter(|(_, at)| now.saturating_since(*at) < HOLD_TIME);
+        let peer_links = peer_links.map(|it| it.0.clone()).unwrap_or_default();
         let is_shared = |id: &Giid| {
             let found = live.topology.by_giid(*id);
             found.is_some_and(|interface| interface.plan.shared)
@@ -279,32 +269,30 @@ impl FabricAgent {
         self.serving_peer.retain(|id, _| is_shared(id));
         self.polls_via_peer.retain(|id, _| is_shared(id));
         self.context.shared.fabric.reset_unshared(is_shared);
-        let groups = match (
-            self.context.gates.has_multiple_groups(),
-            parts.is_any_active(),
-        ) {
+        let has_multiple_groups = self.context.gates.has_multiple_groups();
+        let groups = match (has_multiple_groups, roles.is_any_active()) {
             (false, _) => GroupActivity::SingleGroup,
             (true, false) => GroupActivity::ActiveForNone,
             (true, true) => GroupActivity::ActiveForSome,
         };
-        let (mut terms, mut carriers) = (LinkSharing::default(), HashMap::default());
+        let (mut sharing, mut carriers) = (LinkSharing::default(), HashMap::default());
         for (interface, device) in live.topology.interfaces.iter().zip(&live.prepared.devices) {
             let id = interface.plan.giid;
             if !interface.plan.shared {
                 continue;
             }
-            let peer_requests = peer_terms.requested.contains(&id);
-            let is_of_interest = parts.is_any_active() || peer_requests;
-            let inner = &self.context;
+            let peer_requests = peer_links.requested.contains(&id);
+            let is_of_interest = roles.is_any_active() || peer_requests;
+            let context = &self.context;
             let has_link = is_of_interest
                 && *device != Device::NONE
-                && !inner.shared.fabric.isolated.lock().contains(&id)
+                && !context.shared.fabric.isolated.lock().contains(&id)
                 && *carriers
                     .entry(device.ifindex)
-                    .or_insert_with(|| inner.devices.link_state(&interface.plan).oper_up);
-            let is_unreachable = inner.shared.fabric.peer_unreachable.lock().contains(&id);
-            let facts = NegotiationInputs {
-                forwarding_state: parts[interface.plan.group],
+                    .or_insert_with(|| context.devices.link_state(&interface.plan).oper_up);
+            let is_unreachable = context.shared.fabric.peer_unreachable.lock().contains(&id);
+            let inputs = NegotiationInputs {
+                forwarding_state: roles[interface.plan.group],
                 groups,
                 link: match (has_link, is_unreachable) {
                     (true, false) => LocalLinkState::Up,
@@ -312,31 +300,29 @@ impl FabricAgent {
                     (false, _) => LocalLinkState::Down,
                 },
                 peer_requests,
-                peer_offers: peer_terms.offered.contains(&id),
+                peer_offers: peer_links.offered.contains(&id),
             };
             // Switches can follow an interface to the peer's link only if it has a virtual MAC address.
-            if facts.needs_peer_link() && has_virtual_mac(interface) {
-                terms.requested.push(id);
+            if inputs.needs_peer_link() && has_virtual_mac(interface) {
+                sharing.requested.push(id);
             }
-            if self
-                .apply_link_usage(interface, *device, facts)
-                .is_offered_to_peer()
-            {
-                terms.offered.push(id);
+            let usage = self.apply_link_usage(interface, *device, inputs);
+            if usage.is_offered_to_peer() {
+                sharing.offered.push(id);
             }
         }
-        terms
+        sharing
     }
 
-    /// Chooses from `facts` whether `interface` uses the local link, uses the peer's or serves the peer, and applies
+    /// Chooses from `inputs` whether `interface` uses the local link, uses the peer's or serves the peer, and applies
     /// that if possible. Returns the usage in effect.
     fn apply_link_usage(
         &mut self,
         interface: &Interface,
         device: Device,
-        facts: NegotiationInputs,
+        inputs: NegotiationInputs,
     ) -> LinkUsage {
-        let (id, wanted) = (interface.plan.giid, facts.decide());
+        let (id, wanted) = (interface.plan.giid, inputs.decide());
         let is_refused = wanted.is_offered_to_peer() && !self.open_for_peer(interface, device);
         let usage = if is_refused { LinkUsage::Local } else { wanted };
         if !wanted.is_offered_to_peer() {
@@ -349,7 +335,7 @@ impl FabricAgent {
         }
         if usage == LinkUsage::ViaPeer {
             let polls = self.polls_via_peer.entry(id).or_default();
-            let has_role = facts.forwarding_state.is_active();
+            let has_role = inputs.forwarding_state.is_active();
             let is_due = has_role && ANNOUNCE_AT_POLLS.contains(polls);
             *polls = if has_role { polls.saturating_add(1) } else { 0 };
             if is_due {
@@ -384,12 +370,8 @@ impl FabricAgent {
                 continue;
             };
             match address.ip {
-                std::net::IpAddr::V4(ip) => {
-                    build::gratuitous_arp(&mut frame, arp::HostAddresses { mac, ip });
-                }
-                std::net::IpAddr::V6(ip) => {
-                    build::unsolicited_na(&mut frame, ndp::HostAddresses { mac, ip });
-                }
+                IpAddr::V4(ip) => build::gratuitous_arp(&mut frame, arp::HostAddresses { mac, ip }),
+                IpAddr::V6(ip) => build::unsolicited_na(&mut frame, ndp::HostAddresses { mac, ip }),
             }
             let whole = (&*frame, Offload::None);
             let fabric = &self.context.shared.fabric;

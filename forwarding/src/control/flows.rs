@@ -55,11 +55,8 @@ impl FlowsHandle<'_> {
         let _no_resharding = self.0.reshard_lock.read().await;
         let mut answers = Vec::new();
         for worker in &self.0.pool.load_full().workers {
-            answers.extend(
-                worker
-                    .request(|it| Command::Trace(query.clone(), it))
-                    .await?,
-            );
+            let command = |reply| Command::Trace(query.clone(), reply);
+            answers.extend(worker.request(command).await?);
         }
         Ok(answers.into_iter().max_by_key(|it| it.session))
     }
@@ -70,9 +67,8 @@ impl FlowsHandle<'_> {
         let mut total = SessionDeletion::default();
         for worker in &self.0.pool.load_full().workers {
             for chunk in sessions.chunks(DELETIONS_PER_COMMAND) {
-                let part = worker
-                    .request(|it| Command::DeleteSessions(chunk.to_vec(), it))
-                    .await?;
+                let command = |reply| Command::DeleteSessions(chunk.to_vec(), reply);
+                let part = worker.request(command).await?;
                 total.deleted += part.deleted;
                 total.replicas.extend(part.replicas);
             }
@@ -107,10 +103,8 @@ impl FlowsHandle<'_> {
     /// The recent drops of all workers, newest first.
     pub fn recent_drops(self) -> Vec<RecentDrop> {
         let pool = self.0.pool.load();
-        let mut all: Vec<_> = pool
-            .counters()
-            .flat_map(|it| it.flow_log.lock().drops.list())
-            .collect();
+        let lists = pool.counters().map(|it| it.flow_log.lock().drops.list());
+        let mut all: Vec<_> = lists.flatten().collect();
         all.sort_by_key(|it| (it.drop_key(), Reverse(it.unix_ms)));
         all.dedup_by(|older, newest| {
             let is_same = older.drop_key() == newest.drop_key();

@@ -31,31 +31,28 @@ impl InterfacesHandle<'_> {
         // The VLANs of a trunk share one query.
         let mut links = BTreeMap::new();
         let fast_path = self.0.shared.fast_path();
-        live.topology
-            .interfaces
-            .iter()
-            .zip(&live.counters)
+        let interfaces = live.topology.interfaces.iter().zip(&live.counters);
+        interfaces
             .map(|(interface, counters)| {
                 let plan = &interface.plan;
                 let (receive_backend, backend_reason) = match live.prepared.errors.get(&plan.giid) {
                     Some(why) => ("none", why.clone()),
                     None => self.receive_backend(&live, plan.giid),
                 };
+                let link_state = || self.0.devices.link_state(plan);
                 InterfaceStatus {
                     name: plan.name.clone(),
                     device: plan.device.clone(),
                     giid: plan.giid,
                     mac: interface.mac,
                     virtual_mac: plan.virtual_mac_v4.or(plan.virtual_mac_v6),
-                    link: *links
-                        .entry(&plan.device)
-                        .or_insert_with(|| self.0.devices.link_state(plan)),
+                    link: *links.entry(&plan.device).or_insert_with(link_state),
                     role: self.role(plan),
                     receive_backend,
                     backend_reason,
                     fast_path: self.0.shared.fast_path_state(interface.plan.giid),
                     tc_reason: fast_path
-                        .map(|it| it.tc_reason(interface.plan.giid))
+                        .map(|it| it.tc_reason(plan.giid))
                         .unwrap_or_default(),
                     traffic: self.traffic(plan.giid, counters),
                 }
@@ -77,13 +74,9 @@ impl InterfacesHandle<'_> {
     pub fn kernel_address_conflicts(self) -> Vec<String> {
         let live = self.0.running_plan.load();
         let running = live.topology.interfaces.iter();
-        let found =
-            running.filter_map(|interface| self.0.devices.kernel_address_conflict(&interface.plan));
-        let is_one = |error: &DeviceError| matches!(error, DeviceError::KernelHasAddress { .. });
-        found
-            .filter(is_one)
-            .map(|error| error.to_string())
-            .collect()
+        let found = running.filter_map(|it| self.0.devices.kernel_address_conflict(&it.plan));
+        let conflicts = found.filter(|it| matches!(it, DeviceError::KernelHasAddress { .. }));
+        conflicts.map(|it| it.to_string()).collect()
     }
 
     /// Interfaces that are out of service, each with the reason.
@@ -129,10 +122,8 @@ impl InterfacesHandle<'_> {
         let writers = counters.iter().map(Arc::as_ref);
         let writers: Vec<_> = writers.chain([&usage.counters]).collect();
         let slow = sum_counters(&writers);
-        let fast_path = self.0.shared.fast_path();
-        let fast = fast_path
-            .map(|it| it.traffic(interface))
-            .unwrap_or_default();
+        let fast = self.0.shared.fast_path().map(|it| it.traffic(interface));
+        let fast = fast.unwrap_or_default();
         Traffic {
             rx_packets: slow.rx_packets + fast.rx_packets,
             rx_bytes: slow.rx_bytes + fast.rx_bytes,

@@ -22,11 +22,7 @@ impl NeighborsHandle<'_> {
         ip: Option<IpAddr>,
     ) -> Result<usize, Stopped> {
         let (reply, cleared) = oneshot::channel();
-        let message = NeighborMessage::Clear {
-            interface,
-            ip,
-            reply,
-        };
+        let message = NeighborMessage::Clear(interface, ip, reply);
         self.0.neighbors.send(message).await.map_err(|_| Stopped)?;
         cleared.await.map_err(|_| Stopped)
     }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use types::{Endpoint, FlowKey, Giid, Hop, MacAddr, Name, Protocol};
+use types::{Giid, Hop, MacAddr, Name, Protocol};
 use wire::Frame;
 use wire::build::{self, PingOptions};
 
@@ -12,6 +12,8 @@ use crate::control::context::Context;
 use crate::diagnostics::echo::{EchoResponse, PING_ID};
 use crate::io::port::Offload;
 use crate::model::plan::{AddressKind, Interface};
+use crate::model::scope::is_link_local_v6;
+use crate::pipeline::portless_key;
 use crate::state::env::BatchEnv;
 use crate::state::outbox::PipelineStage;
 use crate::state::steering::ShardIndex;
@@ -102,33 +104,27 @@ impl PingHandle<'_> {
                 || env.role_on(topology.interface(own.port)?).is_active())
             .then_some(own)
         };
-        if let Some(address) = [destination, target]
-            .into_iter()
-            .find(|it| usable(*it).is_some() || topology.is_broadcast(*it))
-        {
+        let is_no_host = |it: &IpAddr| usable(*it).is_some() || topology.is_broadcast(*it);
+        if let Some(address) = [destination, target].into_iter().find(is_no_host) {
             return Err(PingError::NotAHost(address));
         }
-        let hop = if is_link_local(target) {
+        let hop = if is_link_local_v6(target) {
             Hop {
                 interface: egress.ok_or(PingError::NoScope(target))?,
                 neighbor: target,
             }
         } else {
-            next_hop(&env, target, egress)
-                .filter(|it| {
-                    !it.is_unrouted() && gateway.is_none_or(|gateway| it.neighbor == gateway)
-                })
-                .ok_or(PingError::NoRoute(target))?
+            let hop = next_hop(&env, target, egress).filter(|it| !it.is_unrouted());
+            let hop = hop.filter(|hop| gateway.is_none_or(|it| it == hop.neighbor));
+            hop.ok_or(PingError::NoRoute(target))?
         };
         if let Some(source) = source {
-            return usable(source)
-                .map(|_| (source, hop))
-                .ok_or(PingError::ForeignSource(source));
+            usable(source).ok_or(PingError::ForeignSource(source))?;
+            return Ok((source, hop));
         }
-        let interface = topology
-            .by_giid(hop.interface)
-            .ok_or(PingError::NoRoute(target))?;
-        let address = interface.source_for(if is_link_local(hop.neighbor) {
+        let interface = topology.by_giid(hop.interface);
+        let interface = interface.ok_or(PingError::NoRoute(target))?;
+        let address = interface.source_for(if is_link_local_v6(hop.neighbor) {
             destination
         } else {
             hop.neighbor
@@ -151,15 +147,13 @@ impl PingHandle<'_> {
         let topology = Arc::clone(&self.0.running_plan.load().topology);
         let deadline = clock.now() + timeout;
         let (EchoOrigin::Router(Hop { interface, .. }) | EchoOrigin::Host(interface)) = path.origin;
-        let interface = topology
-            .by_giid(interface)
-            .ok_or(PingError::NoRoute(path.destination))?;
+        let interface = topology.by_giid(interface);
+        let interface = interface.ok_or(PingError::NoRoute(path.destination))?;
         let (stage, from, to) = match path.origin {
-            EchoOrigin::Host(_) => (
-                PipelineStage::Arrived,
-                interface.mac,
-                interface.forwarding_mac(path.destination),
-            ),
+            EchoOrigin::Host(_) => {
+                let mac = interface.forwarding_mac(path.destination);
+                (PipelineStage::Arrived, interface.mac, mac)
+            }
             EchoOrigin::Router(hop) => {
                 let Ok(mac) = tokio::time::timeout(timeout, self.resolve_mac(hop)).await else {
                     return Ok(EchoOutcome::NeighborUnreachable);
@@ -251,21 +245,10 @@ fn next_hop(env: &BatchEnv, target: IpAddr, egress: Option<Giid>) -> Option<Hop>
         Protocol::ICMPV6
     };
     // The source address depends on the result, so the target is used as a placeholder.
-    let key = FlowKey {
-        src: Endpoint::new(target, 0),
-        dst: Endpoint::new(target, 0),
-        protocol,
+    let key = portless_key(target, target, protocol);
+    let Some(giid) = egress else {
+        return env.route_from_service(&key);
     };
-    match egress {
-        Some(giid) => env
-            .decider()
-            .reply_hop(env.topology.by_giid(giid)?, &key)
-            .ok()
-            .filter(|it| it.interface == giid),
-        None => env.route_from_service(&key),
-    }
-}
-
-const fn is_link_local(address: IpAddr) -> bool {
-    matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local())
+    let hop = env.decider().reply_hop(env.topology.by_giid(giid)?, &key);
+    hop.ok().filter(|it| it.interface == giid)
 }

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use crate::control::devices::RunningPlan;
 use crate::fabric::{Fabric, LinkRelay};
-use crate::fast_path::FastPath;
 use crate::io::backend::{Devices, accepted_macs};
 use crate::io::device::Device;
 use crate::io::port::{AfXdpPort, Fanout, NoPort};
 use crate::model::error::StartError;
 use crate::model::plan::{Interface, InterfacePlan, PortKind};
+use crate::state::shared::SharedState;
 use crate::worker::ports::{
     DevicePort, InterfacePort, PortChange, PortLayout, Ports, ReceiveFilter,
 };
@@ -49,10 +49,8 @@ pub(crate) fn interfaces_by_device(live: &RunningPlan) -> Vec<DeviceInterfaces<'
     let mut links: Vec<DeviceInterfaces<'_>> = Vec::new();
     for (interface, &device) in live.topology.interfaces.iter().zip(&live.prepared.devices) {
         let first_interface = &interface.plan;
-        match links
-            .iter_mut()
-            .find(|it| it.is_device(&first_interface.device, device))
-        {
+        let name = &first_interface.device;
+        match links.iter_mut().find(|it| it.is_device(name, device)) {
             Some(link) => link.interfaces.push(interface),
             None => links.push(DeviceInterfaces {
                 device,
@@ -71,15 +69,11 @@ pub(crate) fn interfaces_by_device(live: &RunningPlan) -> Vec<DeviceInterfaces<'
 
 /// Builds the interface ports of `links` in plan order, with fresh counters that no status query reads.
 fn interface_ports(links: &[DeviceInterfaces<'_>], fabric: &Arc<Fabric>) -> Vec<InterfacePort> {
-    let mut all: Vec<_> = links
-        .iter()
-        .enumerate()
-        .flat_map(|(device_index, link)| {
-            link.interfaces
-                .iter()
-                .map(move |it| (it.port, device_index, &it.plan))
-        })
-        .collect();
+    let mut all = Vec::new();
+    for (device_index, link) in links.iter().enumerate() {
+        let interfaces = link.interfaces.iter();
+        all.extend(interfaces.map(|it| (it.port, device_index, &it.plan)));
+    }
     all.sort_unstable_by_key(|(index, ..)| *index);
     all.into_iter()
         .map(|(_, device_index, plan)| InterfacePort {
@@ -97,8 +91,7 @@ fn interface_ports(links: &[DeviceInterfaces<'_>], fabric: &Arc<Fabric>) -> Vec<
 /// Opens the ports of one worker.
 pub(crate) struct PortOpener<'a> {
     pub(crate) devices: &'a dyn Devices,
-    pub(crate) fast_path: Option<&'a FastPath>,
-    pub(crate) fabric: &'a Arc<Fabric>,
+    pub(crate) shared: &'a SharedState,
     pub(crate) worker: usize,
     /// Whether other workers read from the same devices.
     pub(crate) is_shared: bool,
@@ -125,13 +118,13 @@ impl PortOpener<'_> {
             };
             match old.iter().position(is_same) {
                 Some(position) => Ok(PortChange::Keep(position, link.receive_filter())),
-                None => self
-                    .open(link)
-                    .map(PortChange::Open)
-                    .map_err(|cause| link.port_error(cause)),
+                None => match self.open(link) {
+                    Ok(port) => Ok(PortChange::Open(port)),
+                    Err(cause) => Err(link.port_error(cause)),
+                },
             }
         });
-        let mut interfaces = interface_ports(&links, self.fabric);
+        let mut interfaces = interface_ports(&links, &self.shared.fabric);
         for (interface, counters) in interfaces.iter_mut().zip(&live.counters) {
             interface.counters = counters.get(self.worker).cloned().unwrap_or_default();
         }
@@ -148,7 +141,7 @@ impl PortOpener<'_> {
         }
         let fanout = self.is_shared.then(|| fanout_group(device));
         let mut port = self.devices.open(interface, device, link.kind, fanout)?;
-        if let Some(fast_path) = self.fast_path {
+        if let Some(fast_path) = self.shared.fast_path() {
             fast_path.attach_socket_filter(port.as_ref(), device);
             let receivers = self.xsk_workers.map(|workers| {
                 fast_path.open_xsk_receivers(interface, device, (self.worker, workers))
@@ -172,9 +165,8 @@ pub(crate) fn open_senders(
         let port = if link.device == Device::NONE {
             Box::new(NoPort::default())
         } else {
-            devices
-                .open_sender(link.first_interface, link.device)
-                .map_err(|cause| link.port_error(cause))?
+            let sender = devices.open_sender(link.first_interface, link.device);
+            sender.map_err(|cause| link.port_error(cause))?
         };
         Ok(PortChange::Open(DevicePort::new(port)))
     });

@@ -65,23 +65,15 @@ impl PuntHandle {
     /// Whether `interface` is unshared, or this node is active on it.
     pub fn is_active(&self, interface: Giid) -> bool {
         let live = self.0.running_plan.load();
-        live.topology.by_giid(interface).is_some_and(|it| {
-            !it.plan.shared
-                || self
-                    .0
-                    .gates
-                    .for_group(it.plan.group)
-                    .active_epoch()
-                    .is_some()
-        })
+        let is_active = |group| self.0.gates.for_group(group).active_epoch().is_some();
+        let interface = live.topology.by_giid(interface);
+        interface.is_some_and(|it| !it.plan.shared || is_active(it.plan.group))
     }
 
     /// Sends an untagged frame on `interface`, whether this node is active or standby.
     pub fn send_frame(&self, interface: Giid, frame: &[u8]) {
-        self.send(
-            (interface, PipelineStage::LocalFrame),
-            (frame, Offload::None),
-        );
+        let target = (interface, PipelineStage::LocalFrame);
+        self.send(target, (frame, Offload::None));
     }
 
     /// Routes the IP packet in `frame`, and sets its MAC addresses.
@@ -91,16 +83,12 @@ impl PuntHandle {
     pub fn send_routed(&self, frame: &[u8], offload: Offload) {
         let topology = self.topology();
         let home = match parse(frame) {
-            Ok(Frame::Ip(ip)) => topology
-                .own_address(ip.src)
-                .and_then(|own| topology.interface(own.port)),
+            Ok(Frame::Ip(ip)) => topology.interface_with_address(ip.src),
             Ok(Frame::Arp(_)) | Err(_) => None,
         };
         if let Some(interface) = home.or(topology.interfaces.first()) {
-            self.send(
-                (interface.plan.giid, PipelineStage::LocalPacket),
-                (frame, offload),
-            );
+            let target = (interface.plan.giid, PipelineStage::LocalPacket);
+            self.send(target, (frame, offload));
         }
     }
 
@@ -136,22 +124,17 @@ impl PuntHandle {
 
     /// Carries routing protocol packets to and from `punt_port`, until the future is dropped or the interface gets another port.
     pub async fn serve(self, punt_port: PuntPort) -> io::Result<()> {
-        let PuntPort {
-            interface,
-            mut socket,
-        } = punt_port;
-        let (outlet, mut frames) = mailbox(PUNT_QUEUE_CAPACITY);
+        let (interface, mut socket) = (punt_port.interface, punt_port.socket);
+        let (sender, mut frames) = mailbox(PUNT_QUEUE_CAPACITY);
         self.0.shared.punt_queues.rcu(|punt_queues| {
             let mut punt_queues = Arc::unwrap_or_clone(Arc::clone(punt_queues));
-            punt_queues.insert(interface, outlet.clone());
+            punt_queues.insert(interface, sender.clone());
             punt_queues
         });
-        drop(outlet);
+        drop(sender);
+        let clock = self.0.factory.clock;
         let inject = |frame: &mut [u8], offload| {
-            let (target, now) = (
-                (interface, PipelineStage::FromFrr),
-                self.0.factory.clock.now(),
-            );
+            let (target, now) = ((interface, PipelineStage::FromFrr), clock.now());
             self.0.inject(target, (frame, offload), now);
         };
         loop {

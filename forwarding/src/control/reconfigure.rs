@@ -25,10 +25,10 @@ impl ConfigHandle<'_> {
     /// Applies a new plan: policy, FIB, addresses, interfaces and the number of session processors. Sessions are kept.
     /// Ports of devices in both plans stay open, so they lose no frames.
     pub async fn apply(self, plan: Plan) -> Result<(), ReconfigureError> {
-        let inner = self.0;
-        let _one_at_a_time = inner.reconfiguring.lock().await;
-        let live = inner.running_plan.load_full();
-        let found = PreparedDevices::prepare(inner.devices.as_ref(), &plan, Some(&live));
+        let context = self.0;
+        let _one_at_a_time = context.reconfiguring.lock().await;
+        let live = context.running_plan.load_full();
+        let found = PreparedDevices::prepare(context.devices.as_ref(), &plan, Some(&live));
         if let Some((interface, why)) = found.first_lost_interface(&plan, &live) {
             return Err(ReconfigureError::OutOfService { interface, why });
         }
@@ -38,26 +38,26 @@ impl ConfigHandle<'_> {
     /// Reopens devices that have appeared or been recreated, and takes interfaces without a device out of service.
     /// Returns whether anything changed.
     pub async fn refresh_devices(self) -> Result<bool, ReconfigureError> {
-        let inner = self.0;
-        let _one_at_a_time = inner.reconfiguring.lock().await;
-        let live = inner.running_plan.load_full();
+        let context = self.0;
+        let _one_at_a_time = context.reconfiguring.lock().await;
+        let live = context.running_plan.load_full();
         let plan = &live.topology.plan;
-        inner.devices.maintain(plan);
-        if live.prepared.is_up_to_date(inner.devices.as_ref(), plan) {
+        context.devices.maintain(plan);
+        if live.prepared.is_up_to_date(context.devices.as_ref(), plan) {
             return Ok(false);
         }
-        let found = PreparedDevices::prepare(inner.devices.as_ref(), plan, Some(&live));
+        let found = PreparedDevices::prepare(context.devices.as_ref(), plan, Some(&live));
         self.activate(plan.clone(), found).await.map(|()| true)
     }
 
     async fn activate(self, plan: Plan, prepared: PreparedDevices) -> Result<(), ReconfigureError> {
-        let inner = self.0;
+        let context = self.0;
         if plan.workers == 0 {
             return Err(StartError::NoWorkers.into());
         }
         let wanted = plan.workers;
-        let old = inner.running_plan.load_full();
-        let pool = inner.pool.load_full();
+        let old = context.running_plan.load_full();
+        let pool = context.pool.load_full();
         let running = pool.workers.len();
         let topology = Arc::new(Topology::new(plan, &prepared.macs()).clamp_mtus(prepared.mtus()));
         let counters = carry_over_counters(&old, &topology, &prepared.devices, running.max(wanted));
@@ -66,14 +66,12 @@ impl ConfigHandle<'_> {
             prepared,
             counters,
         };
-        let (devices, fabric, prepared) =
-            (inner.devices.as_ref(), &inner.shared.fabric, &next.prepared);
+        let (devices, prepared) = (context.devices.as_ref(), &next.prepared);
         let mut changes = Vec::new();
         for worker in 0..running {
             let opener = PortOpener {
                 devices,
-                fast_path: inner.shared.fast_path(),
-                fabric,
+                shared: &context.shared,
                 worker,
                 is_shared: running > 1,
                 xsk_workers: Some(running),
@@ -83,27 +81,24 @@ impl ConfigHandle<'_> {
         // Reopen the send ports only if needed: closing a packet socket blocks for a kernel grace period.
         let same = old.topology.interfaces == topology.interfaces
             && old.prepared.devices == prepared.devices;
-        let senders = (!same)
-            .then(|| open_senders(devices, fabric, &next))
-            .transpose()?;
+        let senders = (!same).then(|| open_senders(devices, &context.shared.fabric, &next));
+        let senders = senders.transpose()?;
         self.set_nat_addresses(&topology);
         self.update_fast_path(&topology, &prepared.devices).await?;
         for (worker, ports) in pool.workers.iter().zip(changes) {
-            let topology = Arc::clone(&topology);
-            worker
-                .send(Command::Reconfigure { topology, ports })
-                .await?;
+            let command = Command::Reconfigure(Arc::clone(&topology), ports);
+            worker.send(command).await?;
         }
         let message = NeighborMessage::Reconfigure {
             topology: Arc::clone(&topology),
             senders,
         };
-        inner.neighbors.send(message).await.map_err(|_| Stopped)?;
+        context.neighbors.send(message).await.map_err(|_| Stopped)?;
         prepared.log_changes(&topology.plan, Some(&old));
-        inner.running_plan.store(Arc::new(next));
-        inner.topology_changes.send(());
+        context.running_plan.store(Arc::new(next));
+        context.topology_changes.send(());
         if wanted != running {
-            Resharder(inner).reshard(wanted).await?;
+            Resharder(context).reshard(wanted).await?;
         }
         Ok(())
     }
@@ -117,12 +112,12 @@ impl ConfigHandle<'_> {
     ) -> Result<(), Stopped> {
         let (shared, topology) = (Arc::clone(&self.0.shared), Arc::clone(topology));
         let found = found.to_vec();
-        let following = tokio::task::spawn_blocking(move || {
+        let update = tokio::task::spawn_blocking(move || {
             if let Some(fast_path) = shared.fast_path() {
                 fast_path.apply_plan(&topology, &found, &shared.fabric);
             }
         });
-        following.await.map_err(|_| Stopped)
+        update.await.map_err(|_| Stopped)
     }
 
     fn set_nat_addresses(self, topology: &Topology) {
@@ -149,9 +144,8 @@ fn carry_over_counters(
                 let known = old.prepared.devices.get(*index);
                 known.is_some_and(|it| it.ifindex == device.ifindex)
             });
-            let mut counters = before
-                .and_then(|index| old.counters.get(index).cloned())
-                .unwrap_or_default();
+            let counters = before.and_then(|index| old.counters.get(index).cloned());
+            let mut counters = counters.unwrap_or_default();
             counters.resize_with(workers.max(counters.len()), Arc::default);
             counters
         })

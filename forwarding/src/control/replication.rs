@@ -3,14 +3,18 @@
 //! Requests are split into small pieces so that they do not delay packets. A worker handles
 //! commands in order, so a digest includes every change installed before it was requested.
 
+use std::sync::{Arc, atomic::AtomicBool};
+
 use session::table::{AuditEntry, Repair};
 use tokio::sync::oneshot;
-use types::{GroupId, Instant, NeighborRecord, SessionChange, SessionSyncState, ShardSet};
+use types::{
+    GroupId, Instant, NeighborRecord, SessionChange, SessionRecord, SessionSyncState, ShardSet,
+};
 
 use crate::control::context::Context;
 use crate::model::error::Stopped;
 use crate::shard::replicate::{RepairCounts, TableReport};
-use crate::state::steering::{ShardIndex, SteeringMode};
+use crate::state::steering::SteeringMode;
 use crate::worker::command::Command;
 use crate::worker::neighbor_actor::NeighborMessage;
 
@@ -32,27 +36,17 @@ impl ReplicationHandle<'_> {
         changes: Vec<SessionChange>,
         committed_at: Instant,
     ) -> Result<(), Stopped> {
-        let install = |changes| Command::InstallSessions {
-            changes,
-            committed_at,
-        };
+        let install = |changes| Command::InstallSessions(changes, committed_at);
         let _reshard_guard = self.0.reshard_lock.read().await;
         let pool = self.0.pool.load_full();
         // Records are large: each is moved once, into the command that carries it.
         let room = changes.len().min(CHANGES_PER_COMMAND);
-        let workers = pool.workers.iter();
-        let mut batches: Vec<_> = workers
-            .map(|worker| (worker, Vec::with_capacity(room)))
-            .collect();
+        let batches = pool.workers.iter().map(|it| (it, Vec::with_capacity(room)));
+        let mut batches: Vec<_> = batches.collect();
         for change in changes {
             match &change {
                 SessionChange::Put(record) => {
-                    let steering = &self.0.shared.steering;
-                    let ShardIndex(owner) = steering.owner_shard(
-                        &session::Translation::of(record).inside,
-                        SteeringMode::Inside,
-                    );
-                    if let Some((_, batch)) = batches.get_mut(owner) {
+                    if let Some((_, batch)) = batches.get_mut(self.owner_index(record)) {
                         batch.push(change);
                     }
                 }
@@ -78,6 +72,13 @@ impl ReplicationHandle<'_> {
         Ok(())
     }
 
+    /// The index of the worker that owns the session of `record`.
+    fn owner_index(self, record: &SessionRecord) -> usize {
+        let key = session::Translation::of(record).inside;
+        let steering = &self.0.shared.steering;
+        steering.owner_shard(&key, SteeringMode::Inside).0
+    }
+
     /// Installs replicated neighbour entries, so that a takeover needs no address resolution.
     pub async fn install_neighbors(self, records: Vec<NeighborRecord>) -> Result<(), Stopped> {
         let message = NeighborMessage::InstallReplicated(records);
@@ -92,10 +93,7 @@ impl ReplicationHandle<'_> {
 
     /// The shared flag that lets this node, as standby of `group`, forward frames of replicated sessions that a switch
     /// has flooded to it.
-    pub fn flood_forwarding_flag(
-        self,
-        group: GroupId,
-    ) -> std::sync::Arc<std::sync::atomic::AtomicBool> {
+    pub fn flood_forwarding_flag(self, group: GroupId) -> Arc<AtomicBool> {
         self.0.shared.forwards_flooded[group].clone()
     }
 
@@ -105,9 +103,7 @@ impl ReplicationHandle<'_> {
         let pool = self.0.pool.load_full();
         let mut replies = Vec::new();
         for worker in &pool.workers {
-            let (reply, answer) = oneshot::channel();
-            worker.send(Command::Digest { reply }).await?;
-            replies.push(answer);
+            replies.push(worker.submit(Command::Digest).await?);
         }
         Ok(PendingReport(replies))
     }
@@ -121,11 +117,7 @@ impl ReplicationHandle<'_> {
         for worker in &pool.workers {
             let mut cursor = Some(0);
             while let Some(from) = cursor {
-                let command = |reply| Command::AuditList {
-                    shards: shards.clone(),
-                    from,
-                    reply,
-                };
+                let command = |reply| Command::AuditList(shards.clone(), from, reply);
                 let (listed, next) = worker.request(command).await?;
                 held.extend(listed);
                 cursor = next;
@@ -146,12 +138,7 @@ impl ReplicationHandle<'_> {
                     committed: Some(record),
                     ..
                 } => {
-                    let steering = &self.0.shared.steering;
-                    let ShardIndex(owner) = steering.owner_shard(
-                        &session::Translation::of(record).inside,
-                        SteeringMode::Inside,
-                    );
-                    if let Some(batch) = by_shard.get_mut(owner) {
+                    if let Some(batch) = by_shard.get_mut(self.owner_index(record)) {
                         batch.push(repair);
                     }
                 }
@@ -166,10 +153,8 @@ impl ReplicationHandle<'_> {
         let mut replies = Vec::new();
         for (worker, batch) in pool.workers.iter().zip(by_shard) {
             for chunk in batch.chunks(REPAIRS_PER_COMMAND) {
-                let (reply, answer) = oneshot::channel();
-                let repairs = chunk.to_vec();
-                worker.send(Command::Repair { repairs, reply }).await?;
-                replies.push(answer);
+                let command = |reply| Command::Repair(chunk.to_vec(), reply);
+                replies.push(worker.submit(command).await?);
             }
         }
         let mut counts = RepairCounts::default();

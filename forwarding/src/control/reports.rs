@@ -34,7 +34,7 @@ pub struct InterfaceStatus {
     pub name: Name,
     /// The Linux device.
     pub device: String,
-    /// The global interface ID.
+    /// The global interface ID, which is the same on both nodes for a shared interface.
     pub giid: Giid,
     /// The device's MAC address.
     pub mac: MacAddr,

@@ -48,46 +48,42 @@ impl Resharder<'_> {
         }
         let live = self.0.running_plan.load_full();
         self.join_fanout_groups(all, &live).await?;
-        let mut peers = all.inboxes();
+        let mut inboxes = all.inboxes();
         for _ in missing.clone() {
-            peers.push(WorkerInbox::new().map_err(StartError::Thread)?);
+            inboxes.push(WorkerInbox::new().map_err(StartError::Thread)?);
         }
         for index in missing {
-            let spawned = self.spawn_worker(index, &peers, &live).await?;
+            let spawned = self.spawn_worker(index, &inboxes, &live).await?;
             all.workers.push(spawned);
         }
         Ok(())
     }
 
-    /// Starts the worker whose inbox is at `index` in `peers`.
+    /// Starts the worker whose inbox is at `index` in `inboxes`.
     async fn spawn_worker(
         &self,
         index: usize,
-        peers: &[WorkerInbox],
+        inboxes: &[WorkerInbox],
         live: &RunningPlan,
     ) -> Result<WorkerHandle, ReconfigureError> {
-        let inner = self.0;
-        let opening = PortOpener {
-            devices: inner.devices.as_ref(),
-            fast_path: inner.factory.shared.fast_path(),
-            fabric: &inner.factory.shared.fabric,
+        let context = self.0;
+        let opener = PortOpener {
+            devices: context.devices.as_ref(),
+            shared: &context.shared,
             worker: index,
             is_shared: true,
             xsk_workers: None,
         };
-        let ports = opening.open_all(live)?;
-        let made = inner
-            .factory
-            .build_worker(index, peers, &live.topology, ports);
-        let (worker, handle) = made.map_err(StartError::Thread)?;
+        let (factory, ports) = (&context.factory, opener.open_all(live)?);
+        let built = factory.build_worker(index, inboxes, &live.topology, ports);
+        let (worker, handle) = built.map_err(StartError::Thread)?;
         let (started, reply_rx) = oneshot::channel();
-        let thread_name = handle.thread_name;
         let spawn = SpawnRequest {
-            thread_name,
+            thread_name: handle.thread_name,
             worker,
             started,
         };
-        let sent = inner.spawn_requests.send(spawn).await;
+        let sent = context.spawn_requests.send(spawn).await;
         sent.map_err(|_| Stopped)?;
         let started = reply_rx.await.map_err(|_| Stopped)?;
         started.map_err(StartError::Thread)?;
@@ -100,18 +96,10 @@ impl Resharder<'_> {
         pool: &WorkerPool,
         live: &RunningPlan,
     ) -> Result<(), ReconfigureError> {
-        let fanout_groups: Vec<_> = interfaces_by_device(live)
-            .iter()
-            .map(|link| fanout_group(link.device))
-            .collect();
+        let links = interfaces_by_device(live);
+        let groups: Vec<_> = links.iter().map(|it| fanout_group(it.device)).collect();
         for worker in &pool.workers {
-            let fanout_groups = fanout_groups.clone();
-            let join = |reply| {
-                Command::ReshardStep(ReshardStep::JoinFanout {
-                    fanout_groups,
-                    reply,
-                })
-            };
+            let join = |reply| Command::ReshardStep(ReshardStep::JoinFanout(groups.clone(), reply));
             worker.request(join).await?.map_err(StartError::Fanout)?;
         }
         Ok(())
@@ -119,8 +107,8 @@ impl Resharder<'_> {
 
     /// Redistributes the flows over `wanted` workers, without losing sessions or frames in transit between workers.
     pub(crate) async fn reshard(&self, wanted: usize) -> Result<(), ReconfigureError> {
-        let inner = self.0;
-        let mut all = WorkerPool::clone(&inner.pool.load());
+        let context = self.0;
+        let mut all = WorkerPool::clone(&context.pool.load());
         let running = all.workers.len();
         if let Err(error) = self.spawn_workers(&mut all, wanted).await {
             retire_workers(all.workers.get(running..).unwrap_or_default()).await?;
@@ -137,21 +125,21 @@ impl Resharder<'_> {
         }
         let listeners = all.workers.iter().take(wanted);
         let message = NeighborMessage::SetWorkers(listeners.map(WorkerHandle::notifier).collect());
-        inner.neighbors.send(message).await.map_err(|_| Stopped)?;
-        inner.shared.set_resharding(true);
-        let exclusive = inner.reshard_lock.write().await;
+        context.neighbors.send(message).await.map_err(|_| Stopped)?;
+        context.shared.set_resharding(true);
+        let exclusive = context.reshard_lock.write().await;
         self.migrate_sessions(&all, wanted).await?;
         let leaving = all.workers.split_off(wanted.min(all.workers.len()));
         let counters = leaving.iter().map(|worker| Arc::clone(&worker.counters));
         all.retired_counters.extend(counters);
         let staying = Arc::new(all);
-        inner.pool.store(Arc::clone(&staying));
+        context.pool.store(Arc::clone(&staying));
         drop(exclusive);
         self.reassign_queues(&staying.workers, &leaving).await?;
         // A frame steered by the old worker count may still need two handovers. Wait for both before the count can
         // change again.
         tokio::time::sleep(MAX_HAND_OVER_DELAY * 2).await;
-        inner.shared.set_resharding(false);
+        context.shared.set_resharding(false);
         retire_workers(&leaving).await?;
         tracing::info!(
             number = wanted,
@@ -166,19 +154,16 @@ impl Resharder<'_> {
         let shared = &self.0.factory.shared;
         for worker in &all.workers {
             let inboxes = all.inboxes();
-            let update = |reply| Command::ReshardStep(ReshardStep::SetWorkers { inboxes, reply });
+            let update = |reply| Command::ReshardStep(ReshardStep::SetWorkers(inboxes, reply));
             worker.request(update).await?;
         }
         shared.steering.start_resharding(wanted);
-        let mut empty = Vec::new();
+        let mut drained = Vec::new();
         for worker in &all.workers {
-            let (reply, reply_rx) = oneshot::channel();
-            worker
-                .send(Command::ReshardStep(ReshardStep::DrainTable(reply)))
-                .await?;
-            empty.push(reply_rx);
+            let drain = |reply| Command::ReshardStep(ReshardStep::DrainTable(reply));
+            drained.push(worker.submit(drain).await?);
         }
-        for reply_rx in empty {
+        for reply_rx in drained {
             let table = reply_rx.await.map_err(|_| Stopped)?;
             tokio::task::spawn_blocking(move || drop(table));
         }
@@ -217,14 +202,10 @@ impl Resharder<'_> {
                 return Vec::new();
             };
             let assigned = (0..workers).map(|worker| {
-                let of = |link: &DeviceInterfaces<'_>| {
-                    fast_path.open_xsk_receivers(
-                        link.first_interface,
-                        link.device,
-                        (worker, workers),
-                    )
+                let open = |it: &DeviceInterfaces<'_>| {
+                    fast_path.open_xsk_receivers(it.first_interface, it.device, (worker, workers))
                 };
-                interfaces_by_device(&live).iter().map(of).collect()
+                interfaces_by_device(&live).iter().map(open).collect()
             });
             let assigned = assigned.collect();
             fast_path.enable_af_xdp(&live.topology);
@@ -242,9 +223,8 @@ impl Resharder<'_> {
 /// Requests `workers` to stop once their queues are empty.
 async fn retire_workers(workers: &[WorkerHandle]) -> Result<(), Stopped> {
     for worker in workers {
-        worker
-            .send(Command::ReshardStep(ReshardStep::Retire))
-            .await?;
+        let retire = Command::ReshardStep(ReshardStep::Retire);
+        worker.send(retire).await?;
     }
     Ok(())
 }

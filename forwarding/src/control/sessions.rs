@@ -1,7 +1,6 @@
 //! Lists sessions and their traffic, in pieces small enough not to delay packets.
 
 use session::SessionBreakdown;
-use tokio::sync::oneshot;
 use types::SessionId;
 
 use crate::control::context::Context;
@@ -25,9 +24,8 @@ impl SessionsHandle<'_> {
         while !cursors.is_empty() {
             let mut answers = Vec::new();
             for (worker, from) in cursors {
-                let (reply, answer) = oneshot::channel();
-                worker.send(Command::ListSessions { from, reply }).await?;
-                answers.push((worker, answer));
+                let command = |reply| Command::ListSessions(from, reply);
+                answers.push((worker, worker.submit(command).await?));
             }
             cursors = Vec::new();
             for (worker, answer) in answers {
@@ -45,11 +43,7 @@ impl SessionsHandle<'_> {
         let _reshard_guard = self.0.reshard_lock.read().await;
         let mut shares = Vec::new();
         for worker in &self.0.pool.load_full().workers {
-            shares.extend(
-                worker
-                    .request(|reply| Command::SessionBreakdown { reply })
-                    .await?,
-            );
+            shares.extend(worker.request(Command::SessionBreakdown).await?);
         }
         Ok(shares)
     }
@@ -66,12 +60,8 @@ impl SessionsHandle<'_> {
         for chunk in sessions.chunks(TRAFFIC_QUERY_BATCH * pool.workers.len().max(1)) {
             let mut answers = Vec::new();
             for worker in &pool.workers {
-                let (reply, answer) = oneshot::channel();
-                let sessions = chunk.to_vec();
-                worker
-                    .send(Command::ReadTraffic { sessions, reply })
-                    .await?;
-                answers.push(answer);
+                let command = |reply| Command::ReadTraffic(chunk.to_vec(), reply);
+                answers.push(worker.submit(command).await?);
             }
             for answer in answers {
                 volumes.extend(answer.await.map_err(|_| Stopped)?);

@@ -11,7 +11,7 @@ use tokio::sync::{Mutex, RwLock};
 use types::GroupFences;
 
 use crate::control::context::Context;
-use crate::control::devices::{PreparedDevices, RunningPlan, new_counters};
+use crate::control::devices::{PreparedDevices, RunningPlan};
 use crate::control::handle::Handle;
 use crate::control::ports::{PortOpener, open_senders};
 use crate::control::workers::{
@@ -115,8 +115,8 @@ pub fn start_on_devices(
 
 /// Builds the initial running plan, with zeroed counters.
 fn initial_running_plan(topology: &Arc<Topology>, prepared: PreparedDevices) -> RunningPlan {
-    let interfaces = topology.interfaces.iter();
-    let counters = interfaces.map(|_| new_counters(topology.plan.workers));
+    let per_worker = || (0..topology.plan.workers).map(|_| Arc::default()).collect();
+    let counters = topology.interfaces.iter().map(|_| per_worker());
     RunningPlan {
         topology: Arc::clone(topology),
         prepared,
@@ -132,29 +132,27 @@ fn start_workers(
     threads: &mut WorkerThreads,
 ) -> Result<WorkerPool, StartError> {
     let workers = live.topology.plan.workers;
-    let peers: io::Result<Vec<_>> = (0..workers).map(|_| WorkerInbox::new()).collect();
-    let peers = peers.map_err(StartError::Thread)?;
+    let inboxes: io::Result<Vec<_>> = (0..workers).map(|_| WorkerInbox::new()).collect();
+    let inboxes = inboxes.map_err(StartError::Thread)?;
     let mut pool = WorkerPool::default();
     let mut ready = Vec::with_capacity(workers);
     for index in 0..workers {
-        let opening = PortOpener {
+        let opener = PortOpener {
             devices,
-            fast_path: factory.shared.fast_path(),
-            fabric: &factory.shared.fabric,
+            shared: &factory.shared,
             worker: index,
             is_shared: workers > 1,
             xsk_workers: Some(workers),
         };
-        let ports = opening.open_all(live)?;
-        let made = factory.build_worker(index, &peers, &live.topology, ports);
-        let (worker, handle) = made.map_err(StartError::Thread)?;
+        let ports = opener.open_all(live)?;
+        let built = factory.build_worker(index, &inboxes, &live.topology, ports);
+        let (worker, handle) = built.map_err(StartError::Thread)?;
         ready.push(worker);
         pool.workers.push(handle);
     }
     for (worker, handle) in ready.into_iter().zip(&pool.workers) {
-        threads
-            .start(handle.thread_name, worker)
-            .map_err(StartError::Thread)?;
+        let started = threads.start(handle.thread_name, worker);
+        started.map_err(StartError::Thread)?;
     }
     Ok(pool)
 }

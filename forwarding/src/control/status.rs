@@ -7,6 +7,7 @@ use types::{DropReason, NeighborRecord};
 
 use crate::control::context::Context;
 use crate::control::reports::{DataPlaneCounters, DropCount, ProcessorStatus, WorkerTotals};
+use crate::control::workers::WorkerHandle;
 use crate::neighbors::conflicts::AddressConflict;
 use crate::peers::Peers;
 use crate::stats::counters::{Counter, WorkerCounters};
@@ -47,13 +48,9 @@ impl StatusHandle<'_> {
     /// The number of dropped packets for every drop reason, including zeros.
     pub fn drops(self) -> Vec<DropCount> {
         let pool = self.0.pool.load();
-        let count = |reason: DropReason| {
-            let counters = pool.counters();
-            counters.map(|counters| counters.drops.get(reason)).sum()
-        };
-        let row = |reason: &DropReason| DropCount {
-            reason: *reason,
-            count: count(*reason),
+        let row = |&reason: &DropReason| DropCount {
+            reason,
+            count: pool.counters().map(|it| it.drops.get(reason)).sum(),
         };
         DropReason::ALL.iter().map(row).collect()
     }
@@ -61,23 +58,7 @@ impl StatusHandle<'_> {
     /// The status of each session processor.
     pub fn processors(self) -> Vec<ProcessorStatus> {
         let pool = self.0.pool.load();
-        let workers = pool.workers.iter();
-        workers
-            .map(|worker| ProcessorStatus {
-                thread: worker.thread_name,
-                sessions: worker.counters.sessions.get(),
-                packets: worker.counters.frames_processed.get(),
-                forwarded: worker.counters.forwarded.get(),
-                handed_over: worker.counters.handed_over.get(),
-                queue_depth: worker.inbox.queue.len()
-                    + usize::try_from(worker.counters.queued_first_packets.get())
-                        .unwrap_or(usize::MAX),
-                awaiting_neighbor: worker.counters.awaiting_neighbor.get(),
-                totals: worker_totals(&worker.counters),
-                queue_times: worker.counters.queue_times.get(),
-                processing_times: worker.counters.processing_times.get(),
-            })
-            .collect()
+        pool.workers.iter().map(processor_status).collect()
     }
 
     /// Applies `read` to the session statistics of each worker, including stopped workers.
@@ -106,6 +87,23 @@ impl StatusHandle<'_> {
     /// A snapshot of the SVR peer paths.
     pub fn peers(self) -> Arc<Peers> {
         self.0.shared.peers.load_full()
+    }
+}
+
+fn processor_status(worker: &WorkerHandle) -> ProcessorStatus {
+    let counters = &worker.counters;
+    let first_packets = usize::try_from(counters.queued_first_packets.get()).unwrap_or(usize::MAX);
+    ProcessorStatus {
+        thread: worker.thread_name,
+        sessions: counters.sessions.get(),
+        packets: counters.frames_processed.get(),
+        forwarded: counters.forwarded.get(),
+        handed_over: counters.handed_over.get(),
+        queue_depth: worker.inbox.queue.len() + first_packets,
+        awaiting_neighbor: counters.awaiting_neighbor.get(),
+        totals: worker_totals(counters),
+        queue_times: counters.queue_times.get(),
+        processing_times: counters.processing_times.get(),
     }
 }
 

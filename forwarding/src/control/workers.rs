@@ -32,7 +32,6 @@ pub(crate) const SPAWN_QUEUE_CAPACITY: usize = 4;
 /// How long stopping workers may take to send their queued frames.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The control side's handle to a worker thread.
 #[derive(Clone)]
 pub(crate) struct WorkerHandle {
     pub(crate) thread_name: &'static str,
@@ -57,14 +56,12 @@ pub(crate) struct WorkerFactory {
     pub(crate) neighbors: MailboxSender<NeighborMessage>,
 }
 
-/// A request to start a worker thread.
 pub(crate) struct SpawnRequest {
     pub(crate) thread_name: &'static str,
     pub(crate) worker: Worker,
     pub(crate) started: oneshot::Sender<io::Result<()>>,
 }
 
-/// Owns the workers' threads.
 #[derive(Default)]
 pub(crate) struct WorkerThreads(Subsystem);
 
@@ -76,17 +73,23 @@ impl WorkerHandle {
         sent.map_err(|_| Stopped)
     }
 
+    /// Sends a command with a reply channel, and returns the receiver without waiting for the reply.
+    pub(crate) async fn submit<T: Send>(
+        &self,
+        command: impl FnOnce(oneshot::Sender<T>) -> Command + Send,
+    ) -> Result<oneshot::Receiver<T>, Stopped> {
+        let (reply, receiver) = oneshot::channel();
+        self.send(command(reply)).await.map(|()| receiver)
+    }
+
     /// Sends a command with a reply channel, and waits for the reply.
     pub(crate) async fn request<T: Send>(
         &self,
         command: impl FnOnce(oneshot::Sender<T>) -> Command + Send,
     ) -> Result<T, Stopped> {
-        let (reply, answer) = oneshot::channel();
-        self.send(command(reply)).await?;
-        answer.await.map_err(|_| Stopped)
+        self.submit(command).await?.await.map_err(|_| Stopped)
     }
 
-    /// The handle through which the neighbour actor notifies this worker.
     pub(crate) fn notifier(&self) -> WorkerNotifier {
         WorkerNotifier {
             commands: self.commands.clone(),
@@ -110,15 +113,15 @@ impl WorkerPool {
 }
 
 impl WorkerFactory {
-    /// Builds the worker whose inbox is at `index` in `peers`, and its handle. Does not start its thread.
+    /// Builds the worker whose inbox is at `index` in `inboxes`, and its handle. Does not start its thread.
     pub(crate) fn build_worker(
         &self,
         index: usize,
-        peers: &[WorkerInbox],
+        inboxes: &[WorkerInbox],
         topology: &Arc<Topology>,
         ports: Ports,
     ) -> io::Result<(Worker, WorkerHandle)> {
-        let inbox = match peers.get(index) {
+        let inbox = match inboxes.get(index) {
             Some(inbox) => inbox.clone(),
             None => WorkerInbox::new()?,
         };
@@ -133,8 +136,8 @@ impl WorkerFactory {
             ),
             io: WorkerIo {
                 ports,
-                to_wake: vec![false; peers.len()],
-                worker_inboxes: peers.to_vec(),
+                to_wake: vec![false; inboxes.len()],
+                worker_inboxes: inboxes.to_vec(),
                 neighbor_actor: self.neighbors.clone(),
                 shared: Arc::clone(&self.shared),
                 counters: Arc::clone(&counters),

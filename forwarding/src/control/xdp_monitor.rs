@@ -25,7 +25,7 @@ pub(crate) struct XdpMonitor {
     flows: Flows,
     /// Whether the last attempt to enlarge the flow maps failed, so that the error is logged only once.
     has_failed_to_grow: bool,
-    /// The configuration generation of offloaded flows, and the number of polls since it started.
+    /// The fast path's generation (a counter whose change invalidates all flows), and the polls since it changed.
     generation_age: (u16, u8),
 }
 
@@ -48,7 +48,8 @@ impl XdpMonitor {
             return;
         };
         let mut poll_at = self.clock.now() + POLL_INTERVAL;
-        fast_path.monitor_waker.wake_on_shutdown(shutdown, || {
+        let waker = &fast_path.monitor_waker;
+        waker.wake_on_shutdown(shutdown, || {
             while !shutdown.is_requested() {
                 let capacity = fast_path.wanted_capacity();
                 self.grow_flow_maps(capacity);
@@ -58,12 +59,10 @@ impl XdpMonitor {
                     self.poll(fast_path);
                     poll_at = self.clock.now() + POLL_INTERVAL;
                 }
-                fast_path
-                    .monitor_waker
-                    .sleep([], self.clock.time_until(poll_at), || {
-                        fast_path.wanted_capacity() != capacity
-                            || !shared.retired_ports.lock().is_empty()
-                    });
+                waker.sleep([], self.clock.time_until(poll_at), || {
+                    fast_path.wanted_capacity() != capacity
+                        || !shared.retired_ports.lock().is_empty()
+                });
             }
         });
     }

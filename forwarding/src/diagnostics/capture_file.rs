@@ -93,10 +93,9 @@ impl CaptureFile {
             return;
         }
         self.staged_bytes += record.frame.len();
-        let position = self
-            .staged
-            .partition_point(|it| it.time_ns <= record.time_ns);
-        self.staged.insert(position, record);
+        let staged = &mut self.staged;
+        let position = staged.partition_point(|it| it.time_ns <= record.time_ns);
+        staged.insert(position, record);
     }
 
     /// Encodes the buffered records up to `until_ns`, or more if the buffer is full, and returns the pcapng bytes.

@@ -79,12 +79,8 @@ impl Tap {
 
     #[cold]
     pub(crate) fn record_dropped(&self, interface: Giid, frame: &[u8], reason: DropReason) {
-        self.record_if_selected(
-            interface,
-            Direction::Unknown,
-            FrameAnnotation::Dropped(reason),
-            frame,
-        );
+        let annotation = FrameAnnotation::Dropped(reason);
+        self.record_if_selected(interface, Direction::Unknown, annotation, frame);
     }
 
     fn record_if_selected(
@@ -119,9 +115,8 @@ impl Tap {
     }
 
     pub(crate) fn truncate<'f>(&self, frame: &'f [u8]) -> &'f [u8] {
-        frame
-            .get(..self.options.snap_length as usize)
-            .unwrap_or(frame)
+        let kept = frame.get(..self.options.snap_length as usize);
+        kept.unwrap_or(frame)
     }
 
     /// Removes and returns the captured frames that are currently queued.

@@ -39,26 +39,24 @@ impl LinkSelector {
         link.last_received_at = Some(now);
         if peer_receives {
             link.last_two_way_at = Some(now);
-            channel
-                .last_two_way_ns
-                .store(now.as_nanos(), Ordering::Relaxed);
+            let last_two_way = &channel.last_two_way_ns;
+            last_two_way.store(now.as_nanos(), Ordering::Relaxed);
         }
     }
 
-    /// Sends the link requests and offers `terms` as a keepalive on every HA link, with whether that link receives from
+    /// Sends the requests and offers in `sharing` as a keepalive on each HA link, with whether that link receives from
     /// the peer. `datagram` is a scratch buffer.
     pub(crate) fn send_keepalives(
         &self,
         channel: &PeerChannel,
-        terms: &LinkSharing,
+        sharing: &LinkSharing,
         datagram: &mut Vec<u8>,
         now: Instant,
     ) {
+        let codec = &channel.codec;
         for (link, activity) in channel.links.iter().zip(&self.0) {
             let is_receiving = is_recent(activity.last_received_at, now);
-            channel
-                .codec
-                .encode_link_sharing(terms, is_receiving, datagram);
+            codec.encode_link_sharing(sharing, is_receiving, datagram);
             // A failed send is repeated at the next poll.
             let _sent = link.send(datagram);
         }

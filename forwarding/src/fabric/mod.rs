@@ -44,7 +44,7 @@ const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 /// The fabric's configuration: the HA links to the peer, and the data that authenticates messages.
 #[derive(Clone, Debug)]
 pub struct FabricPlan {
-    /// The HA links.
+    /// The HA links: the direct connections between the two nodes.
     pub links: Vec<FabricLink>,
     /// The cluster's name.
     pub cluster: String,
@@ -52,14 +52,14 @@ pub struct FabricPlan {
     pub group: String,
     /// The key that authenticates messages.
     pub key: PairKey,
-    /// This node's ID and incarnation. Later incarnations have higher numbers.
+    /// This node's ID and incarnation (a number that increases with each start of the node).
     pub node: (NodeId, u32),
 }
 
 /// One HA link.
 #[derive(Clone, Debug)]
 pub struct FabricLink {
-    /// The local address.
+    /// This node's heartbeat address on the link. The fabric uses the next port.
     pub local: SocketAddr,
     /// The peer's address.
     pub remote: SocketAddr,
@@ -175,13 +175,10 @@ impl Fabric {
         let Some(channel) = self.channel.get().filter(|_| frame.len() <= MAX_FRAME_LEN) else {
             return false;
         };
-        let link = channel
-            .links
-            .get(channel.selected_link.load(Ordering::Relaxed));
-        let offload = VnetHeader::for_peer(offload);
-        channel
-            .codec
-            .encode_frame(purpose, offload, frame, datagram);
+        let selected = channel.selected_link.load(Ordering::Relaxed);
+        let (codec, offload) = (&channel.codec, VnetHeader::for_peer(offload));
+        codec.encode_frame(purpose, offload, frame, datagram);
+        let link = channel.links.get(selected);
         link.is_some_and(|link| link.send(datagram))
     }
 }

@@ -48,11 +48,8 @@ impl LinkRelay {
 
     /// Sends a frame to the peer over the fabric, and returns whether it was sent.
     pub(crate) fn send_to_peer(&mut self, frame: &[u8], offload: Offload) -> bool {
-        self.fabric.send_to_peer(
-            (RelayReason::SharedLink, self.interface),
-            (frame, offload),
-            &mut self.datagram,
-        )
+        let (fabric, purpose) = (&self.fabric, (RelayReason::SharedLink, self.interface));
+        fabric.send_to_peer(purpose, (frame, offload), &mut self.datagram)
     }
 }
 
@@ -75,7 +72,6 @@ fn is_for_router(frame: &[u8], accepted: &[MacAddr]) -> bool {
     is_wanted && source.is_some_and(|source| !accepted.contains(&MacAddr(*source)))
 }
 
-/// Whether a frame is ARP or Neighbor Discovery.
 fn is_arp_or_nd(frame: &[u8]) -> bool {
     packet::parse(frame).is_ok_and(|parsed| match parsed {
         packet::Frame::Arp(_) => true,

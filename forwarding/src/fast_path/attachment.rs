@@ -68,7 +68,7 @@ pub(super) struct Attacher {
     slots: HashMap<(Giid, u32, VlanId), InterfaceSlot>,
     /// The devices on whose packet socket the TC level's filter could not be attached, each with the reason.
     filter_errors: HashMap<u32, String>,
-    /// Whether `unfiltered` has an entry that no [`Attachment`] reflects yet.
+    /// Whether `filter_errors` has an entry that no [`Attachment`] reflects yet.
     needs_update: bool,
 }
 
@@ -93,9 +93,9 @@ impl Attacher {
             .clone()
             .map(|(plan, ifindex)| (plan.giid, ifindex, plan.vlan))
             .collect();
-        for (_, place) in self.slots.extract_if(|key, _| !keys.contains(key)) {
-            self.program.stop_xsk_redirect(place);
-            self.program.interfaces.remove(place);
+        for (_, slot) in self.slots.extract_if(|key, _| !keys.contains(key)) {
+            self.program.stop_xsk_redirect(slot);
+            self.program.interfaces.remove(slot);
         }
         let is_gone = |ifindex: u32| found.iter().all(|it| it.ifindex != ifindex);
         for (ifindex, _) in self.devices.extract_if(|ifindex, _| is_gone(*ifindex)) {
@@ -114,8 +114,8 @@ impl Attacher {
     /// Reattaches the TC program on devices where it has stopped running. Returns whether [`Self::update`] must be
     /// called next.
     pub(super) fn reattach_stalled(&mut self) -> bool {
-        let places = self.slots.values();
-        let stalled = places.filter(|it| self.program.interfaces.is_stalled(**it));
+        let slots = self.slots.values();
+        let stalled = slots.filter(|it| self.program.interfaces.is_stalled(**it));
         let stalled: HashSet<_> = stalled.map(InterfaceSlot::ifindex).collect();
         let devices = self.devices.iter_mut();
         for (&ifindex, hooks) in devices.filter(|(it, _)| stalled.contains(it)) {
@@ -154,31 +154,27 @@ impl Attacher {
             let facts = DeviceFacts::query(&plan.device, ifindex, is_trunk);
             attach_device(program, (&plan.device, ifindex), &facts, preference)
         });
-        program
-            .interfaces
-            .set_trunk(ifindex, is_trunk)
-            .map_err(|error| error_chain(&error))?;
+        let interfaces = &mut program.interfaces;
+        let marked = interfaces.set_trunk(ifindex, is_trunk);
+        marked.map_err(|error| error_chain(&error))?;
         let key = (plan.giid, ifindex, plan.vlan);
         let slot = match self.slots.get(&key) {
             Some(slot) => *slot,
-            None => program
-                .interfaces
+            None => interfaces
                 .add(ifindex, plan.vlan)
                 .map_err(|error| error_chain(&error))?,
         };
         self.slots.insert(key, slot);
 
-        let is_trusted = preference == Preference::Untagged && plan.vlan.is_tagged();
-        let hides_tags = hooks.strips_tags || (hooks.is_veth && !is_trusted);
+        let trusts_tags = preference == Preference::Untagged && plan.vlan.is_tagged();
+        let hides_tags = hooks.strips_tags || (hooks.is_veth && !trusts_tags);
         let xdp = match &hooks.xdp {
             Ok(_) if is_trunk && hides_tags => Err(HIDDEN_TAGS_REASON.to_owned()),
             other => other.clone(),
         };
-        let unfiltered = self.filter_errors.get(&ifindex).cloned();
-        let tc = unfiltered.map_or_else(|| hooks.tc.clone(), Err);
-        program
-            .interfaces
-            .enable_hooks(slot, xdp.iter().chain(&tc).copied());
+        let filter_error = self.filter_errors.get(&ifindex).cloned();
+        let tc = filter_error.map_or_else(|| hooks.tc.clone(), Err);
+        interfaces.enable_hooks(slot, xdp.iter().chain(&tc).copied());
         Ok(Attachment {
             slot,
             device: plan.device.clone(),

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  shard ── FlowEntry ─► FlowInstaller ─────┐
-//!  neighbour actor ── MACs ─► Directory ────┼─► XDP or TC ───► known flows: forwarded
+//!  neighbour actor ── MACs ─► NextHopSlots ─┼─► XDP or TC ───► known flows: forwarded
 //!  epoch gate ──────────────────────────────┤        └───────► other packets: to workers
 //!  XdpMonitor ── device state, sweeps ──────┘
 //! ```
@@ -59,9 +59,9 @@ pub struct FlowEntry {
     pub egress_key: FlowKey,
     /// The next hop.
     pub neighbor: NeighborKey,
-    /// The SVR peer's waypoint address, if the flow is sent to a peer.
+    /// The SVR peer's waypoint (its address on the path), if the flow is sent to a peer.
     pub waypoint: Option<IpAddr>,
-    /// The redundancy groups whose epoch fences must be open for the flow.
+    /// The redundancy groups for which this node must be forwarding, or the kernel does not use the entry.
     pub groups: FlowGroups,
 }
 
@@ -130,15 +130,14 @@ impl FastPath {
 
     /// Applies a new plan. Offloaded flows stay, unless an interface has changed or is gone.
     pub(crate) fn apply_plan(&self, topology: &Arc<Topology>, found: &[Device], fabric: &Fabric) {
-        let mut served = self.attached_for.lock();
-        let (old, old_found) = &*served;
-        let has_its_device = |(interface, device): (&Interface, &Device)| {
-            let now = topology
-                .by_giid(interface.plan.giid)
-                .and_then(|it| found.get(it.port.0));
+        let mut attached_for = self.attached_for.lock();
+        let (old, old_found) = &*attached_for;
+        let keeps_device = |(interface, device): (&Interface, &Device)| {
+            let planned = topology.by_giid(interface.plan.giid);
+            let now = planned.and_then(|it| found.get(it.port.0));
             now.is_some_and(|now| now.ifindex == device.ifindex)
         };
-        let keeps_flows = old.interfaces.iter().zip(old_found).all(has_its_device)
+        let keeps_flows = old.interfaces.iter().zip(old_found).all(keeps_device)
             && self.next_hop_slots.lock().adopt_if_compatible(topology);
         if !keeps_flows {
             // No flow has this generation, so none uses a slot while it changes its owner.
@@ -150,7 +149,7 @@ impl FastPath {
             self.attach(topology, found, fabric);
         }
         self.enable_af_xdp(topology);
-        *served = (Arc::clone(topology), found.to_vec());
+        *attached_for = (Arc::clone(topology), found.to_vec());
     }
 
     fn attach(&self, topology: &Topology, found: &[Device], fabric: &Fabric) {
@@ -161,9 +160,9 @@ impl FastPath {
     }
 
     fn start_generation(&self, topology: &Arc<Topology>) {
-        let mut directory = self.next_hop_slots.lock();
-        directory.start_generation(Arc::clone(topology));
-        self.control.set_generation(directory.generation());
+        let mut slots = self.next_hop_slots.lock();
+        slots.start_generation(Arc::clone(topology));
+        self.control.set_generation(slots.generation());
     }
 
     /// Attaches the socket filter that TC forwarding needs to the packet socket of a new `port`.
@@ -171,10 +170,8 @@ impl FastPath {
         let mut sockets = Vec::new();
         port.poll_fds(&mut sockets);
         let mut attacher = self.attacher.lock();
-        if let Err(error) = sockets
-            .into_iter()
-            .try_for_each(|it| attacher.program.attach_socket_filter(it))
-        {
+        let attach = |socket| attacher.program.attach_socket_filter(socket);
+        if let Err(error) = sockets.into_iter().try_for_each(attach) {
             let reason = format!("packet socket: {}", error_chain(&error));
             attacher.disable_tc(device.ifindex, reason);
         }
@@ -198,29 +195,28 @@ impl FastPath {
 
     /// Reattaches a TC program that another process has removed.
     pub(crate) fn reattach_tc(&self, fabric: &Fabric) {
-        let served = self.attached_for.lock();
+        let attached_for = self.attached_for.lock();
         let is_changed = self.attacher.lock().reattach_stalled();
         if is_changed {
-            self.attach(&served.0, &served.1, fabric);
+            self.attach(&attached_for.0, &attached_for.1, fabric);
         }
     }
 
     /// Checks whether devices still accept XDP redirects (the peer of a veth may have changed), and reclaims next-hop
     /// slots if they are exhausted.
     pub(crate) fn refresh(&self, neighbors: &NeighborMap, fabric: &Fabric) {
-        let mut directory = self.next_hop_slots.lock();
-        if directory.reset_if_exhausted() {
-            self.control.set_generation(directory.generation());
+        let mut slots = self.next_hop_slots.lock();
+        if slots.reset_if_exhausted() {
+            self.control.set_generation(slots.generation());
         }
-        drop(directory);
+        drop(slots);
         let old = self.attachments.load_full();
         let mut attachments = HashMap::clone(&old);
         update_egress_state(&mut attachments, fabric);
         if self.next_hops_outdated.swap(false, Ordering::Acquire) || attachments != *old {
             // A concurrent plan change may have replaced the attachments.
-            let before = self
-                .attachments
-                .compare_and_swap(&old, Arc::new(attachments));
+            let new = Arc::new(attachments);
+            let before = self.attachments.compare_and_swap(&old, new);
             if Arc::ptr_eq(&before, &old) {
                 self.update_next_hops(neighbors);
             }
@@ -229,17 +225,17 @@ impl FastPath {
 
     /// Rewrites all next-hop slots from the current neighbour table.
     pub(crate) fn update_next_hops(&self, neighbors: &NeighborMap) {
-        let mut directory = self.next_hop_slots.lock();
-        directory.rewrite_all(neighbors, &self.attachments.load());
+        let mut slots = self.next_hop_slots.lock();
+        slots.rewrite_all(neighbors, &self.attachments.load());
     }
 
     /// Sets the SVR `paths` whose offloaded flows go to the session processors instead; see
     /// [`Outbox::set_diverted_paths`](crate::state::outbox::Outbox::set_diverted_paths).
     pub(crate) fn divert(&self, paths: &[(Giid, IpAddr)], neighbors: &ArcSwap<NeighborMap>) {
-        let mut directory = self.next_hop_slots.lock();
-        directory.diverted = paths.iter().copied().collect();
+        let mut slots = self.next_hop_slots.lock();
+        slots.diverted = paths.iter().copied().collect();
         // Read under the lock, or a newer map might be overwritten.
-        directory.rewrite_all(&neighbors.load(), &self.attachments.load());
+        slots.rewrite_all(&neighbors.load(), &self.attachments.load());
     }
 
     /// Whether the fast path has sent packets to `neighbor` since the last call.
@@ -247,7 +243,7 @@ impl FastPath {
         self.next_hop_slots.lock().take_used(neighbor)
     }
 
-    /// The configuration generation with which new flows are offloaded.
+    /// The counter with which new flows are stamped. The kernel ignores flows with another value.
     pub(crate) fn generation(&self) -> u16 {
         self.control.generation()
     }
@@ -260,8 +256,8 @@ impl FastPath {
     /// The interface indexes of the devices that the fast path is attached to.
     pub(crate) fn devices(&self) -> Vec<u32> {
         let attachments = self.attachments.load();
-        let places = attachments.values().flatten();
-        places.map(|it| it.slot.ifindex()).collect()
+        let attached = attachments.values().flatten();
+        attached.map(|it| it.slot.ifindex()).collect()
     }
 
     pub(crate) fn flows(&self) -> Flows {
@@ -283,14 +279,14 @@ impl FastPath {
     /// The mode, XDP or TC, in which the fast path forwards frames from `interface`, or why it does not.
     pub(crate) fn interface_state(&self, interface: Giid) -> FastPathState {
         let attachment = self.attachment(interface);
-        let level = attachment.and_then(|attachment| match attachment.xdp {
+        let mode = attachment.and_then(|attachment| match attachment.xdp {
             _ if attachment.uses_peer_link => {
                 Err("the interface uses the other node's link".to_owned())
             }
             Ok(Mode::Driver) if !self.has_redirect_target() => attachment.tc,
             xdp => xdp.or(attachment.tc),
         });
-        level.map_or_else(FastPathState::Slow, FastPathState::Fast)
+        mode.map_or_else(FastPathState::Slow, FastPathState::Fast)
     }
 
     fn has_redirect_target(&self) -> bool {
@@ -327,11 +323,11 @@ impl FastPath {
     ) -> Option<Flow> {
         let ingress = self.device_slot(entry.ingress)?;
         // A slot is valid for one generation, so both are read under one lock.
-        let mut directory = self.next_hop_slots.lock();
+        let mut slots = self.next_hop_slots.lock();
         let (neighbors, attachments) = (neighbors.load(), self.attachments.load());
-        let slot = directory.slot_for((entry.neighbor, entry.waypoint), &neighbors, &attachments);
-        let generation = directory.generation();
-        drop(directory);
+        let slot = slots.slot_for((entry.neighbor, entry.waypoint), &neighbors, &attachments);
+        let generation = slots.generation();
+        drop(slots);
         Some(Flow {
             ingress,
             mac: entry.mac,
@@ -371,9 +367,8 @@ fn update_egress_state(attachments: &mut Attachments, fabric: &Fabric) {
     let mut devices = HashMap::default();
     for (interface, attachment) in attachments {
         if let Ok(attachment) = attachment {
-            attachment.xdp_cpus = *devices
-                .entry(attachment.slot.ifindex())
-                .or_insert_with(|| attachment.query_xdp_cpus());
+            let cpus = devices.entry(attachment.slot.ifindex());
+            attachment.xdp_cpus = *cpus.or_insert_with(|| attachment.query_xdp_cpus());
             attachment.uses_peer_link = fabric.usage(*interface) == LinkUsage::ViaPeer;
         }
     }

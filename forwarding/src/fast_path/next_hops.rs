@@ -46,9 +46,8 @@ impl NextHopSlots {
     /// Adopts `topology` if it only adds interfaces or addresses, so that offloaded flows stay valid.
     pub(super) fn adopt_if_compatible(&mut self, topology: &Arc<Topology>) -> bool {
         let is_kept = |old: &Interface| {
-            topology
-                .by_giid(old.plan.giid)
-                .is_some_and(|new| keeps_flows_valid(old, new))
+            let new = topology.by_giid(old.plan.giid);
+            new.is_some_and(|new| keeps_flows_valid(old, new))
         };
         let are_kept = self.topology.interfaces.iter().all(is_kept);
         if are_kept {
@@ -71,11 +70,11 @@ impl NextHopSlots {
     /// Returns whether it did.
     pub(super) fn reset_if_exhausted(&mut self) -> bool {
         self.age_in_polls = self.age_in_polls.saturating_add(1);
-        let begins = self.free.len() == 0 && self.age_in_polls >= POLLS_BEFORE_RESET;
-        if begins {
+        let is_reset = self.free.len() == 0 && self.age_in_polls >= POLLS_BEFORE_RESET;
+        if is_reset {
             self.start_generation(Arc::clone(&self.topology));
         }
-        begins
+        is_reset
     }
 
     pub(super) const fn generation(&self) -> u16 {
@@ -89,24 +88,24 @@ impl NextHopSlots {
         neighbors: &NeighborMap,
         attachments: &Attachments,
     ) -> Option<NextHopSlot> {
-        if let Some(place) = self.slots.get(&neighbor).and_then(|it| it.get(&waypoint)) {
-            return Some(*place);
+        if let Some(slot) = self.slots.get(&neighbor).and_then(|it| it.get(&waypoint)) {
+            return Some(*slot);
         }
-        let place = self.free.next()?;
+        let slot = self.free.next()?;
         let by_waypoint = self.slots.entry(neighbor).or_default();
-        by_waypoint.insert(waypoint, place);
+        by_waypoint.insert(waypoint, slot);
         let next_hop = self.next_hop((&neighbor, waypoint), neighbors, attachments);
-        self.next_hops.set(place, next_hop);
-        Some(place)
+        self.next_hops.set(slot, next_hop);
+        Some(slot)
     }
 
     /// Rewrites the next hop in every allocated slot.
     pub(super) fn rewrite_all(&mut self, neighbors: &NeighborMap, attachments: &Attachments) {
         let all = std::mem::take(&mut self.slots);
         for (neighbor, slots) in &all {
-            for (waypoint, place) in slots {
+            for (waypoint, slot) in slots {
                 let next_hop = self.next_hop((neighbor, *waypoint), neighbors, attachments);
-                self.next_hops.set(*place, next_hop);
+                self.next_hops.set(*slot, next_hop);
             }
         }
         self.slots = all;

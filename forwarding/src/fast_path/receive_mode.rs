@@ -38,8 +38,8 @@ impl FastPath {
             return Vec::new();
         }
         let opened = self.open_receivers(interface, device, (worker, workers));
-        let mut taken = self.receive_modes.lock();
-        let before = taken.get(&device.ifindex);
+        let mut modes = self.receive_modes.lock();
+        let before = modes.get(&device.ifindex);
         let is_known = worker > 0 && before.is_some_and(Result::is_err);
         if !is_known {
             if let Err(why) = &opened {
@@ -51,7 +51,7 @@ impl FastPath {
                 );
             }
             let result = opened.as_ref().map(drop).map_err(String::clone);
-            taken.insert(device.ifindex, result);
+            modes.insert(device.ifindex, result);
         }
         opened.unwrap_or_default()
     }
@@ -91,9 +91,8 @@ impl FastPath {
         let mut tries = 0..BIND_RETRIES;
         loop {
             let mut attacher = self.attacher.lock();
-            let opened = attacher
-                .program
-                .open_receiver(device.ifindex, queue, frames);
+            let program = &mut attacher.program;
+            let opened = program.open_receiver(device.ifindex, queue, frames);
             drop(attacher);
             let is_busy = matches!(&opened, Err(LoadError::XskSetup(error))
                 if error.raw_os_error() == Some(libc::EBUSY));
@@ -107,16 +106,17 @@ impl FastPath {
     /// Sends the unmatched frames of interfaces with native XDP to the `AF_XDP` sockets.
     pub(crate) fn enable_af_xdp(&self, topology: &Topology) {
         let program = &mut self.attacher.lock().program;
-        let members = self.attachments.load();
+        let attachments = self.attachments.load();
         for interface in &topology.interfaces {
-            let Some(Ok(member)) = members.get(&interface.plan.giid) else {
+            let Some(Ok(attached)) = attachments.get(&interface.plan.giid) else {
                 continue;
             };
-            if member.xdp != Ok(Mode::Driver) {
-                program.stop_xsk_redirect(member.slot);
-            } else if let Err(error) = program.redirect_to_xsk(member.slot, unicast_macs(interface))
+            if attached.xdp != Ok(Mode::Driver) {
+                program.stop_xsk_redirect(attached.slot);
+            } else if let Err(error) =
+                program.redirect_to_xsk(attached.slot, unicast_macs(interface))
             {
-                tracing::warn!(device = member.device, error = %error_chain(&error), "cannot enable AF_XDP receive");
+                tracing::warn!(device = attached.device, error = %error_chain(&error), "cannot enable AF_XDP receive");
             }
         }
     }
@@ -124,18 +124,18 @@ impl FastPath {
     /// Sends all unmatched frames to the packet sockets, until the next [`Self::enable_af_xdp`].
     pub(crate) fn disable_af_xdp(&self) {
         let program = &mut self.attacher.lock().program;
-        for member in self.attachments.load().values().flatten() {
-            program.stop_xsk_redirect(member.slot);
+        for attached in self.attachments.load().values().flatten() {
+            program.stop_xsk_redirect(attached.slot);
         }
     }
 
     /// Whether an interface receives through `AF_XDP`, or why not.
     pub(crate) fn af_xdp_status(&self, interface: Giid) -> Result<(), String> {
-        let member = self.attachment(interface)?;
-        if member.xdp? != Mode::Driver {
+        let attached = self.attachment(interface)?;
+        if attached.xdp? != Mode::Driver {
             return Err("the driver rejected native XDP; using generic XDP".to_owned());
         }
-        let ifindex = member.slot.ifindex();
+        let ifindex = attached.slot.ifindex();
         let known = self.receive_modes.lock().get(&ifindex).cloned();
         known.unwrap_or_else(|| Err("the device has no AF_XDP socket".to_owned()))
     }

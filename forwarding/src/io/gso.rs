@@ -32,10 +32,8 @@ pub(crate) fn seed_checksum(
     };
     // The kernel's offload header gives the position of the field.
     let (start, offset) = segments.checksum_offsets();
-    let field = frame
-        .get_mut(start + offset..)
-        .and_then(|rest| rest.first_chunk_mut::<2>())
-        .ok_or(DropReason::Malformed)?;
+    let rest = frame.get_mut(start + offset..).unwrap_or_default();
+    let field = rest.first_chunk_mut::<2>().ok_or(DropReason::Malformed)?;
     *field = sum.fold().to_be_bytes();
     Ok(())
 }

@@ -31,7 +31,6 @@ impl BufferPool {
     pub fn recycle(&self, mut buffer: Vec<u8>) {
         if buffer.capacity() <= MAX_BUFFER_BYTES {
             buffer.clear();
-            // A full pool frees the buffer.
             let _freed = self.0.push(buffer);
         }
     }

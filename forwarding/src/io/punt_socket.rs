@@ -51,11 +51,7 @@ impl PuntSocket {
 
     /// Waits for a batch of frames and passes them to `each`, with complete checksums unless they are GSO frames. Cancel safe.
     pub async fn receive(&mut self, mut each: impl FnMut(&mut [u8], Offload)) -> io::Result<()> {
-        let Self {
-            port,
-            readiness,
-            batch,
-        } = self;
+        let (port, batch) = (&mut self.port, &mut self.batch);
         let fetch = || {
             batch.clear();
             // A device that goes down reports one error, after which the socket still works.
@@ -64,7 +60,7 @@ impl PuntSocket {
             }
             Ok(())
         };
-        readiness.async_io(Interest::READABLE, fetch).await?;
+        self.readiness.async_io(Interest::READABLE, fetch).await?;
         for index in 0..batch.len() {
             let Some((frame, mut offload)) = batch.frame(index) else {
                 break;

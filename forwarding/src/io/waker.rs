@@ -27,7 +27,6 @@ struct WakerState {
 }
 
 impl Waker {
-    /// Creates a waker, with the thread marked as awake.
     pub(crate) fn new() -> io::Result<Self> {
         let flags = EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC;
         Ok(Self(Arc::new(WakerState {

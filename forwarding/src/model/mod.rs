@@ -4,5 +4,5 @@ pub(crate) mod error;
 pub(crate) mod event;
 pub mod plan;
 pub(crate) mod routing;
-mod scope;
+pub(crate) mod scope;
 pub mod trace;

@@ -117,12 +117,10 @@ impl InterfacePlan {
         }
     }
 
-    /// The interface's addresses, with the utility and NAT addresses.
+    /// The interface's addresses, with the utility (per-node, never failing over) and NAT addresses.
     pub(crate) fn all_addresses(&self) -> impl Iterator<Item = IpAddr> {
-        let own = self
-            .addresses
-            .iter()
-            .flat_map(|it| [Some(it.ip), it.utility]);
+        let addresses = self.addresses.iter();
+        let own = addresses.flat_map(|it| [Some(it.ip), it.utility]);
         own.flatten().chain(self.nat_addresses.iter().copied())
     }
 
@@ -155,7 +153,7 @@ pub struct Interface {
 pub enum AddressKind {
     /// A virtual address, which only the active node serves.
     Virtual,
-    /// An address that this node has in any role: a utility address, or one of an unshared interface.
+    /// An address that this node has in any role: a utility (per-node) address, or one of an unshared interface.
     Local,
 }
 
@@ -232,7 +230,7 @@ impl Topology {
         now.map_or(PortIndex(usize::MAX), |interface| interface.port)
     }
 
-    /// The interface with id `giid`.
+    /// The interface with the global interface ID `giid`.
     pub fn by_giid(&self, giid: Giid) -> Option<&Interface> {
         self.interface(*self.by_giid.get(&giid)?)
     }
@@ -240,6 +238,11 @@ impl Topology {
     /// Looks up `address` among the router's own addresses.
     pub fn own_address(&self, address: IpAddr) -> Option<OwnAddress> {
         self.addresses.get(&address).copied()
+    }
+
+    /// The interface that has the router address `address`.
+    pub(crate) fn interface_with_address(&self, address: IpAddr) -> Option<&Interface> {
+        self.interface(self.own_address(address)?.port)
     }
 
     pub(crate) fn is_own(&self, address: IpAddr) -> bool {
@@ -256,22 +259,18 @@ impl Topology {
         interface.plan.source_nat || self.plan.policy.nat().has_pool(interface.plan.giid)
     }
 
-    /// All of the router's own addresses.
     pub(crate) fn own_addresses(&self) -> impl Iterator<Item = IpAddr> {
         self.addresses.keys().copied()
     }
 
-    /// The broadcast addresses of the interfaces' subnets.
     pub(crate) fn broadcast_addresses(&self) -> impl Iterator<Item = IpAddr> {
         self.broadcasts.iter().copied().map(IpAddr::V4)
     }
 
     /// All source NAT addresses.
     pub fn source_nat_addresses(&self) -> impl Iterator<Item = IpAddr> + '_ {
-        self.addresses
-            .iter()
-            .filter(|(_, own)| own.is_nat_address)
-            .map(|(address, _)| *address)
+        let found = self.addresses.iter().filter(|(_, own)| own.is_nat_address);
+        found.map(|(address, _)| *address)
     }
 }
 
@@ -331,8 +330,8 @@ const fn is_link_local(ip: IpAddr) -> bool {
 
 impl Interface {
     /// The source MAC address for packets from a virtual or local address in the IP version of `family`.
-    pub fn mac_for(&self, role: AddressKind, family: IpAddr) -> MacAddr {
-        match role {
+    pub fn mac_for(&self, kind: AddressKind, family: IpAddr) -> MacAddr {
+        match kind {
             AddressKind::Virtual => self.plan.virtual_mac(family).unwrap_or(self.mac),
             AddressKind::Local => self.mac,
         }
@@ -348,9 +347,9 @@ impl Interface {
     pub fn source_for(&self, peer: IpAddr) -> Option<InterfaceAddress> {
         let addresses = self.plan.addresses.iter();
         let mut of_family = addresses.filter(|it| it.ip.is_ipv4() == peer.is_ipv4());
-        let on_link = of_family
-            .clone()
-            .find(|address| address.subnet().is_some_and(|net| net.contains(&peer)));
+        let is_on_link =
+            |it: &&InterfaceAddress| it.subnet().is_some_and(|net| net.contains(&peer));
+        let on_link = of_family.clone().find(is_on_link);
         on_link.or_else(|| of_family.next()).copied()
     }
 }

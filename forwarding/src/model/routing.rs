@@ -42,14 +42,11 @@ impl Routing {
             let live_routes = &self.next_hops.live_routes;
             let backup = live_routes.lookup_in_union(&self.fib, destination)?;
             let primary = configured.lookup_in_union(&self.fib, destination)?;
+            let is_live = |hop| self.next_hops.is_live(hop);
             let is_down = !path.target().hops().is_empty()
-                && path
-                    .select_hop_where(destination, key, |hop| self.next_hops.is_live(hop))
-                    .is_none();
-            backup
-                .path
-                .select_hop_where(destination, key, is_usable)
-                .filter(|_| is_down && backup.prefix == primary.prefix)
+                && path.select_hop_where(destination, key, is_live).is_none();
+            let hop = backup.path.select_hop_where(destination, key, is_usable);
+            hop.filter(|_| is_down && backup.prefix == primary.prefix)
         };
         path.select_hop_where(destination, key, is_usable)
             .or_else(backup)

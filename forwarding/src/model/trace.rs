@@ -15,7 +15,7 @@ pub struct TraceQuery {
     pub key: FlowKey,
     /// The name of the ingress interface; `None` selects the interface of the route to the source address.
     pub ingress: Option<Name>,
-    /// A candidate configuration and its routes, to evaluate instead of the running ones.
+    /// A candidate (uncommitted) configuration and its routes, to evaluate instead of the running ones.
     pub candidate: Option<(Arc<Topology>, Arc<Routing>)>,
 }
 

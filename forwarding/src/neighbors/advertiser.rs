@@ -46,12 +46,8 @@ impl AdvertiserPlan {
         let mut items = vec![AdvertisedItem::Router(self.source.ip)];
         let (prefixes, domains) = (contents.prefixes.iter(), contents.search_domains.iter());
         items.extend(prefixes.map(|it| AdvertisedItem::Prefix(it.network, it.length)));
-        items.extend(
-            contents
-                .dns_servers
-                .iter()
-                .map(|it| AdvertisedItem::DnsServer(it.0)),
-        );
+        let servers = contents.dns_servers.iter();
+        items.extend(servers.map(|it| AdvertisedItem::DnsServer(it.0)));
         items.extend(domains.map(|it| AdvertisedItem::SearchDomain(it.0.clone())));
         items
     }
@@ -142,9 +138,8 @@ impl Advertiser {
         let is_unicast =
             !(host.ip.is_unspecified() || host.ip.is_multicast() || host.mac.is_group());
         if !is_unicast || self.replies.len() >= MAX_PENDING_REPLIES {
-            self.next_multicast = self
-                .next_multicast
-                .min(now.max(self.earliest_multicast) + delay);
+            let due = now.max(self.earliest_multicast) + delay;
+            self.next_multicast = self.next_multicast.min(due);
         } else if self.replies.iter().all(|(pending, _)| *pending != host) {
             self.replies.push((host, now + delay));
         }
@@ -223,7 +218,7 @@ mod tests {
     const LIFETIME_OFFSET: usize = 60;
     const PREFIX_OFFSET: usize = 86;
 
-    fn numbered_station(number: u8) -> HostAddresses {
+    fn numbered_host(number: u8) -> HostAddresses {
         let mac = MacAddr([2, 0, 0, 0, 0, number]);
         HostAddresses {
             mac,
@@ -234,7 +229,7 @@ mod tests {
     fn plan_with_prefix(subnet: u16) -> AdvertiserPlan {
         let network = Ipv6Addr::new(0x2001, 0xdb8, subnet, 0, 0, 0, 0, 0);
         AdvertiserPlan {
-            source: numbered_station(1),
+            source: numbered_host(1),
             max_interval: Duration::from_mins(10),
             advertisement: RouterAdvertisement {
                 lifetime_s: 1_800,
@@ -278,7 +273,7 @@ mod tests {
         assert_eq!(advertiser.next_deadline(false), None);
         poll_each_second(&mut advertiser, true, 0..1);
         assert_eq!(advertiser.next_deadline(true), Some(at_second(3)));
-        advertiser.on_solicitation(numbered_station(2), at_second(1));
+        advertiser.on_solicitation(numbered_host(2), at_second(1));
         assert!(advertiser.next_deadline(true).unwrap() < at_second(2));
         advertiser.disable(at_second(1));
         poll_each_second(&mut advertiser, false, 1..2);
@@ -289,7 +284,7 @@ mod tests {
     fn only_the_active_node_advertises_and_each_takeover_starts_a_burst() {
         let mut advertiser = Advertiser::new(plan_with_prefix(1));
         assert_eq!(poll_each_second(&mut advertiser, true, 0..100).0, [0, 3, 6]);
-        advertiser.on_solicitation(numbered_station(2), at_second(100));
+        advertiser.on_solicitation(numbered_host(2), at_second(100));
         assert_eq!(
             poll_each_second(&mut advertiser, false, 100..110).0.len(),
             0
@@ -309,11 +304,11 @@ mod tests {
         let mut advertiser = Advertiser::new(plan_with_prefix(1));
         poll_each_second(&mut advertiser, true, 0..10);
         for host in 2..200 {
-            advertiser.on_solicitation(numbered_station(host), at_second(10));
+            advertiser.on_solicitation(numbered_host(host), at_second(10));
         }
         let (_, frames) = poll_each_second(&mut advertiser, true, 11..100);
         assert_eq!(frames.len(), MAX_PENDING_REPLIES + 1);
-        assert_eq!(frames[0][..6], numbered_station(2).mac.0);
+        assert_eq!(frames[0][..6], numbered_host(2).mac.0);
         assert_eq!(frames[MAX_PENDING_REPLIES][..2], [0x33; 2]);
     }
 
@@ -334,14 +329,14 @@ mod tests {
         let is_final = |frame: &Vec<u8>| frame[LIFETIME_OFFSET..][..2] == [0, 0];
         advertiser.update(
             AdvertiserPlan {
-                source: numbered_station(9),
+                source: numbered_host(9),
                 ..plan_with_prefix(1)
             },
             at_second(0),
         );
         let (_, frames) = poll_each_second(&mut advertiser, true, 0..100);
         assert!(!is_final(&frames[0]) && is_final(&frames[1]));
-        assert_eq!(frames[1][22..38], numbered_station(1).ip.octets());
+        assert_eq!(frames[1][22..38], numbered_host(1).ip.octets());
         advertiser.disable(at_second(100));
         let (times, frames) = poll_each_second(&mut advertiser, true, 100..112);
         assert_eq!(times, [100, 103, 106]);

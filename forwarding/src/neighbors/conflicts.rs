@@ -36,17 +36,17 @@ impl AddressConflicts {
         self.1.subscribe()
     }
 
-    pub(crate) fn record(&mut self, claim: AddressConflict) {
+    pub(crate) fn record(&mut self, conflict: AddressConflict) {
         let last_at = self.0.last().map(|last| last.last_seen_at);
-        if last_at.is_none_or(|at| claim.last_seen_at >= at + NOTIFY_AFTER_PAUSE) {
+        if last_at.is_none_or(|at| conflict.last_seen_at >= at + NOTIFY_AFTER_PAUSE) {
             self.1.send(());
         }
-        let key = |claim: &AddressConflict| (claim.interface, claim.ip, claim.mac);
-        self.0.retain(|known| key(known) != key(&claim));
+        let key = |conflict: &AddressConflict| (conflict.interface, conflict.ip, conflict.mac);
+        self.0.retain(|known| key(known) != key(&conflict));
         if self.0.len() == MAX_CONFLICTS {
             self.0.remove(0);
         }
-        self.0.push(claim);
+        self.0.push(conflict);
     }
 
     pub(crate) fn all(&self) -> Vec<AddressConflict> {
@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn conflicts_are_deduplicated_and_the_least_recently_seen_is_evicted() {
-        let claim = |host: u8, second| AddressConflict {
+        let conflict = |host: u8, second| AddressConflict {
             interface: Giid(1),
             ip: IpAddr::from([192, 0, 2, 1]),
             mac: MacAddr([2, 0, 0, 0, 0, host]),
@@ -70,16 +70,16 @@ mod tests {
         let mut claims = AddressConflicts::default();
         let mut signal = claims.subscribe();
         for host in 0..16 {
-            claims.record(claim(host, 1));
+            claims.record(conflict(host, 1));
         }
         assert_eq!(signal.has_changed(), Ok(true));
         signal.mark_unchanged();
-        claims.record(claim(0, 2));
-        claims.record(claim(99, 3));
+        claims.record(conflict(0, 2));
+        claims.record(conflict(99, 3));
         assert_eq!(signal.has_changed(), Ok(false));
         let all = claims.all();
         assert_eq!(all.len(), MAX_CONFLICTS);
-        assert!(!all.contains(&claim(1, 1)) && !all.contains(&claim(0, 1)));
-        assert_eq!(all.last_chunk(), Some(&[claim(0, 2), claim(99, 3)]));
+        assert!(!all.contains(&conflict(1, 1)) && !all.contains(&conflict(0, 1)));
+        assert_eq!(all.last_chunk(), Some(&[conflict(0, 2), conflict(99, 3)]));
     }
 }

@@ -40,10 +40,8 @@ impl GatewayProbes {
             state.on_sent(Prober::NO_SEQUENCE, now);
             self.0.entry(*hop).or_insert(state);
         }
-        let silent = self
-            .0
-            .iter()
-            .filter(|(_, it)| it.stats().misses >= MAX_MISSED_PROBES);
+        let probers = self.0.iter();
+        let silent = probers.filter(|(_, it)| it.stats().misses >= MAX_MISSED_PROBES);
         silent.map(|(hop, _)| *hop).collect()
     }
 }

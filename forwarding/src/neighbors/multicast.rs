@@ -75,10 +75,8 @@ fn groups_to_report(interface: &Interface) -> BTreeSet<IpAddr> {
             IpAddr::V6(ip) => {
                 groups.insert(solicited_node(ip).into());
                 groups.insert(ALL_ROUTERS.into());
-                groups.extend(
-                    ROUTER_GROUPS
-                        .map(|it| IpAddr::V6(Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, it.into()))),
-                );
+                let group = |id: u8| IpAddr::V6(Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, id.into()));
+                groups.extend(ROUTER_GROUPS.map(group));
             }
         }
     }

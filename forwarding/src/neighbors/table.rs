@@ -51,15 +51,10 @@ impl NeighborMap {
     /// Builds the map from `records`. An entry whose MAC address is the same as in `old` keeps its used mark.
     pub fn new(records: impl Iterator<Item = NeighborRecord>, old: &Self) -> Self {
         let entries = records.map(|record| {
-            let key = NeighborKey {
-                interface: record.interface,
-                ip: record.ip,
-            };
+            let key = NeighborKey::of(&record);
             let kept = old.0.get(&key).filter(|entry| entry.mac == record.mac);
-            let entry = kept
-                .cloned()
-                .unwrap_or_else(|| Arc::new(Neighbor::new(record.mac)));
-            (key, entry)
+            let new = || Arc::new(Neighbor::new(record.mac));
+            (key, kept.cloned().unwrap_or_else(new))
         });
         Self(entries.collect())
     }
@@ -91,6 +86,13 @@ pub struct NeighborKey {
     pub interface: Giid,
     /// The neighbour's IP address.
     pub ip: IpAddr,
+}
+
+impl NeighborKey {
+    pub(crate) const fn of(record: &NeighborRecord) -> Self {
+        let (interface, ip) = (record.interface, record.ip);
+        Self { interface, ip }
+    }
 }
 
 impl From<Hop> for NeighborKey {

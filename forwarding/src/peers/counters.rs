@@ -81,30 +81,26 @@ impl PathCounters {
 
     /// The number of session recoveries in each bucket of [`RECOVERY_BOUNDS`].
     pub fn recovery_times(&self) -> [u64; RECOVERY_BOUNDS.len() + 1] {
-        self.recovery_times
-            .each_ref()
-            .map(|it| it.load(Ordering::Relaxed))
-    }
-
-    pub(crate) fn increment(&self, kind: PathCounter) {
-        self.count_many(kind, 1);
+        let buckets = self.recovery_times.each_ref();
+        buckets.map(|it| it.load(Ordering::Relaxed))
     }
 
     pub(crate) fn count_many(&self, kind: PathCounter, amount: u64) {
         add_to_counter(self.counts.get(kind as usize), amount);
     }
 
-    pub(crate) fn count_recovery_event(&self, note: HealthEvent) {
-        self.increment(match note {
+    pub(crate) fn count_recovery_event(&self, event: HealthEvent) {
+        let kind = match event {
             HealthEvent::Suspect => PathCounter::SessionSuspect,
             HealthEvent::Probing => PathCounter::SessionProbed,
             HealthEvent::Lost => PathCounter::SessionLost,
             HealthEvent::Recovered(took) => {
-                let class = RECOVERY_BOUNDS.partition_point(|bound| *bound < took);
-                add_to_counter(self.recovery_times.get(class), 1);
+                let bucket = RECOVERY_BOUNDS.partition_point(|bound| *bound < took);
+                add_to_counter(self.recovery_times.get(bucket), 1);
                 PathCounter::SessionRecovered
             }
-        });
+        };
+        self.count_many(kind, 1);
     }
 }
 

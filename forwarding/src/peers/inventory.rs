@@ -73,10 +73,8 @@ impl SessionInventory {
         at: Instant,
         now: Instant,
     ) -> bool {
-        let list = self
-            .received
-            .get(peer)
-            .filter(|(latest, _)| *latest + LIST_COMPLETE_AFTER * 2 >= at);
+        let list = self.received.get(peer);
+        let list = list.filter(|(latest, _)| *latest + LIST_COMPLETE_AFTER * 2 >= at);
         let complete_at = list.map_or(at, |(latest, _)| at.max(*latest)) + LIST_COMPLETE_AFTER;
         (complete_at..at + COMPARISON_PERIOD).contains(&now)
             && list.is_none_or(|(_, ids)| !ids.contains(&short_session_id(uuid)))

@@ -65,9 +65,10 @@ impl Peers {
 
     /// The shortest keepalive interval that any session may have.
     pub(crate) fn min_keepalive(&self) -> Option<core::time::Duration> {
-        self.paths
-            .iter()
-            .filter_map(|it| it.keepalive_interval(!self.plan.encrypted_services.is_empty()))
+        let is_encrypted = !self.plan.encrypted_services.is_empty();
+        let paths = self.paths.iter();
+        paths
+            .filter_map(|it| it.keepalive_interval(is_encrypted))
             .min()
     }
 
@@ -88,9 +89,8 @@ impl Peers {
         (interface, local): (Giid, IpAddr),
         (peer, remote): (&str, IpAddr),
     ) -> Option<&PathSnapshot> {
-        let mut paths = self
-            .paths_at(interface, local)
-            .filter(|it| it.plan.peer.as_str() == peer);
+        let paths = self.paths_at(interface, local);
+        let mut paths = paths.filter(|it| it.plan.peer.as_str() == peer);
         let exact = paths.clone().find(|it| it.leads_to(remote));
         exact.or_else(|| paths.next().filter(|_| paths.next().is_none()))
     }
@@ -103,12 +103,14 @@ impl Peers {
 }
 
 impl PathSnapshot {
+    pub(crate) fn count(&self, kind: PathCounter) {
+        self.counters.count_many(kind, 1);
+    }
+
     /// The path's ID, which both routers compute identically.
     pub(crate) fn id(&self) -> PathId {
-        let own = self
-            .state
-            .observed_local
-            .map_or(self.plan.local, |it| it.ip);
+        let observed = self.state.observed_local;
+        let own = observed.map_or(self.plan.local, |it| it.ip);
         svr::waypoint::path_id([own, self.state.remote.ip])
     }
 

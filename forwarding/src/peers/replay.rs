@@ -51,21 +51,20 @@ impl ReplayGuard {
 
     /// Advances the oldest accepted timestamp, after a BFD packet sent at `sent_us` has proved to be fresh by echoing
     /// the random local discriminator.
-    pub(crate) fn advance_horizon(&self, speaker: SenderId, sent_us: u64, now: Instant) {
+    pub(crate) fn advance_horizon(&self, sender: SenderId, sent_us: u64, now: Instant) {
         // Another process may have accepted what was sent before this guard existed.
         let age = now.saturating_since(self.created_at).min(MAX_MESSAGE_AGE);
         let horizon_us = sent_us.saturating_sub(u64::try_from(age.as_micros()).unwrap_or_default());
         let mut history = self.history.lock();
-        if history.sender.replace(speaker) == Some(speaker) {
+        if history.sender.replace(sender) == Some(sender) {
             self.horizon_us.fetch_max(horizon_us, Ordering::Relaxed);
         } else {
             self.horizon_us.store(horizon_us, Ordering::Relaxed);
         }
         // The margin covers a takeover by a node whose clock is behind.
         let margin_us = MAX_MESSAGE_AGE.as_secs() * 1_000_000;
-        history.contexts = history
-            .contexts
-            .split_off(&(horizon_us.saturating_sub(margin_us), 0));
+        let oldest = (horizon_us.saturating_sub(margin_us), 0);
+        history.contexts = history.contexts.split_off(&oldest);
     }
 
     pub(crate) fn has_seen(&self, context: ContextId) -> bool {

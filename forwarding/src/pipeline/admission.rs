@@ -8,6 +8,13 @@ use super::Pipeline;
 use crate::state::outbox::Outbox;
 use crate::stats::sessions::Ending;
 
+pub(super) const fn drop_reason_of(shortage: Shortage) -> DropReason {
+    match shortage {
+        Shortage::HostLimit => DropReason::HostLimit,
+        Shortage::TableFull | Shortage::NatPorts(_) => DropReason::SessionTableFull,
+    }
+}
+
 impl<O: Outbox> Pipeline<'_, O> {
     /// Checks that the session table and the per-host limit of the source of `key` allow another session, evicting one
     /// if necessary.
@@ -15,26 +22,17 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some(shortage) = self.state.table.exceeded_limit(key.src.ip) else {
             return Ok(());
         };
-        match (self.evict(key, shortage), shortage) {
-            (Some(record), _) => {
-                self.state.ended_sessions.push(record);
-                self.env
-                    .shared
-                    .release_nat_state(&mut self.state.ended_sessions, self.env.now);
-                Ok(())
-            }
-            (None, Shortage::HostLimit) => Err(DropReason::HostLimit),
-            (None, Shortage::TableFull | Shortage::NatPorts(_)) => {
-                Err(DropReason::SessionTableFull)
-            }
-        }
+        let evicted = self.evict(key, shortage).ok_or(drop_reason_of(shortage))?;
+        self.state.ended_sessions.push(evicted);
+        self.state.release_ended(self.env);
+        Ok(())
     }
 
     /// Evicts one session to make space for the flow `key`, and returns its record. The caller releases its NAT
     /// mapping.
     pub(super) fn evict(&mut self, key: &FlowKey, shortage: Shortage) -> Option<SessionRecord> {
-        let (opener, now) = (self.initiator_kind(key), self.env.now);
-        let slot = self.state.table.find_victim(key, opener, shortage, now)?;
+        let (side, now) = (self.initiator_side(key), self.env.now);
+        let slot = self.state.table.find_victim(key, side, shortage, now)?;
         let session = self.state.table.get(slot)?;
         let is_closed = session.is_closed();
         self.env
@@ -51,13 +49,13 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Whether [`Pipeline::evict`] would find a session.
     pub(super) fn can_evict(&mut self, key: &FlowKey, shortage: Shortage) -> bool {
-        let (opener, now) = (self.initiator_kind(key), self.env.now);
-        self.state.table.has_victim(key, opener, shortage, now)
+        let (side, now) = (self.initiator_side(key), self.env.now);
+        self.state.table.has_victim(key, side, shortage, now)
     }
 
     /// Classifies the source of `key` as internal or external by its route. The reverse path check has refused an
     /// internal source on an uplink.
-    fn initiator_kind(&self, key: &FlowKey) -> InitiatorSide {
+    fn initiator_side(&self, key: &FlowKey) -> InitiatorSide {
         if self.env.decider().is_external(key.src.ip) {
             InitiatorSide::External
         } else {

@@ -24,35 +24,27 @@ impl<O: Outbox> Pipeline<'_, O> {
         // An ARP probe has no sender address (RFC 5227), and a host that claims a router address is not learned.
         let is_probe = sender.ip.is_unspecified();
         let learnable = !is_probe && !self.env.topology.is_own(sender_ip);
-        let announced = sender.ip == packet.target.ip;
+        let is_gratuitous = sender.ip == packet.target.ip;
         match packet.operation {
-            arp::Operation::Reply => {
-                if learnable {
-                    let kind = if announced {
-                        MessageKind::Gratuitous
-                    } else {
-                        MessageKind::Reply
-                    };
-                    self.learn_neighbor(interface, sender_ip, sender.mac, kind);
-                }
-            }
-            arp::Operation::Request if announced => {
+            arp::Operation::Reply | arp::Operation::Request if is_gratuitous => {
                 if learnable {
                     self.learn_neighbor(interface, sender_ip, sender.mac, MessageKind::Gratuitous);
                 }
             }
+            arp::Operation::Reply => {
+                if learnable {
+                    self.learn_neighbor(interface, sender_ip, sender.mac, MessageKind::Reply);
+                }
+            }
             arp::Operation::Request => {
-                let target = IpAddr::V4(packet.target.ip);
-                let Some(mac) = self.answering_mac(interface, target) else {
+                let ip = packet.target.ip;
+                let Some(mac) = self.answering_mac(interface, IpAddr::V4(ip)) else {
                     return Outcome::Consumed;
                 };
                 if learnable {
                     self.learn_neighbor(interface, sender_ip, sender.mac, MessageKind::Request);
                 }
-                let ours = arp::HostAddresses {
-                    mac,
-                    ip: packet.target.ip,
-                };
+                let ours = arp::HostAddresses { mac, ip };
                 if is_unicast_mac(sender.mac) && !self.env.topology.is_own(sender_ip) {
                     build::arp_reply(&mut self.state.frame_buffer, ours, sender);
                     self.send_generated(interface);
@@ -81,11 +73,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             } => {
                 let mac = target_mac.unwrap_or(ip.src_mac);
                 self.check_address_conflict(interface, IpAddr::V6(target), mac);
-                let ours = self
-                    .env
-                    .topology
-                    .own_address_on(interface, target.into())
-                    .is_some();
+                let ours = self.env.topology.is_own_on(interface, target.into());
                 if let (Some(kind), false) = (advertisement_kind(flags), ours) {
                     self.learn_neighbor(interface, IpAddr::V6(target), mac, kind);
                 }
@@ -118,13 +106,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.send_generated(interface);
             return Outcome::Sent;
         }
-        if !is_unicast_mac(requester_mac)
-            || self
-                .env
-                .topology
-                .own_address_on(interface, ip.src)
-                .is_some()
-        {
+        if !is_unicast_mac(requester_mac) || self.env.topology.is_own_on(interface, ip.src) {
             return Outcome::Consumed;
         }
         self.learn_neighbor(interface, ip.src, requester_mac, MessageKind::Request);

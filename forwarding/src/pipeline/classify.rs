@@ -6,7 +6,8 @@
 use std::net::IpAddr;
 
 use session::SegmentKind;
-use session::policy::{Route, TransportEnforcement, Verdict};
+use session::policy::TransportEnforcement::{Allow, Block, Reset};
+use session::policy::{Route, Verdict};
 use session::table::{Hops, NewSession, SessionMatch, Slot};
 use types::{
     Direction, DropReason, Endpoint, FlowKey, GroupId, Name, Protocol, SessionSyncState, SvrRole,
@@ -81,12 +82,8 @@ impl<O: Outbox> Pipeline<'_, O> {
                 return Err(DropReason::UnsupportedProtocol);
             }
             self.check_limits(key)?;
-            self.setup_peer_session(
-                interface,
-                key,
-                preference,
-                self.is_encrypted_service(verdict.service),
-            )?
+            let is_encrypted = self.is_encrypted_service(verdict.service);
+            self.setup_peer_session(interface, key, preference, is_encrypted)?
         } else {
             if matches!(path, Err(DropReason::NoRoute)) {
                 self.send_icmp_error(packet, ErrorCause::NoRoute);
@@ -94,10 +91,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.setup_local_session(interface, key, path?)?
         };
         let slot = self.insert_session(setup, &verdict, segment)?;
-        Ok(Some(SessionMatch {
-            slot,
-            direction: Direction::Forward,
-        }))
+        let direction = Direction::Forward;
+        Ok(Some(SessionMatch { slot, direction }))
     }
 
     /// Hands the packet over if destination NAT puts its flow on another shard, which is known only after the decision.
@@ -165,8 +160,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         let opened = self.state.table.open(new, self.env.now);
         match (opened, original) {
             (Ok(slot), _) => {
-                self.env
-                    .log_session_start(self.state.table.get(slot), verdict);
+                let session = self.state.table.get(slot);
+                self.env.log_session_start(session, verdict);
                 self.env.counters.sessions_opened.add(1);
                 self.record_setup(protocol, true);
             }
@@ -239,25 +234,17 @@ impl<O: Outbox> Pipeline<'_, O> {
         match (verdict.enforcement, sync_state) {
             // The session may still arrive by replication. A new one would get another NAT port, and a reset would end
             // the connection.
-            (
-                TransportEnforcement::Allow | TransportEnforcement::Reset,
-                SessionSyncState::CatchingUp,
-            )
-            | (TransportEnforcement::Reset, SessionSyncState::Severed) => {
+            (Allow | Reset, SessionSyncState::CatchingUp) | (Reset, SessionSyncState::Severed) => {
                 Err(DropReason::SessionAwaited)
             }
             // An isolated node cannot expect the session, so it opens a new one if policy allows.
-            (
-                TransportEnforcement::Allow,
-                SessionSyncState::Complete | SessionSyncState::Severed,
-            ) => Ok(()),
-            (TransportEnforcement::Block, _) => Err(DropReason::MidFlowTcp),
-            (TransportEnforcement::Reset, SessionSyncState::Complete) => {
-                self.send_tcp_reset(interface, packet)
-            }
+            (Allow, SessionSyncState::Complete | SessionSyncState::Severed) => Ok(()),
+            (Block, _) => Err(DropReason::MidFlowTcp),
+            (Reset, SessionSyncState::Complete) => self.send_tcp_reset(interface, packet),
         }
     }
 
+    /// Answers `packet` with a TCP RST if one is allowed, and returns `MidFlowTcp` as its drop reason.
     fn send_tcp_reset(
         &mut self,
         interface: &Interface,
@@ -297,7 +284,7 @@ pub(super) const fn reply_key(key: &FlowKey, source: Endpoint) -> FlowKey {
     }
 }
 
-pub(super) const fn portless_key(src: IpAddr, dst: IpAddr, protocol: Protocol) -> FlowKey {
+pub(crate) const fn portless_key(src: IpAddr, dst: IpAddr, protocol: Protocol) -> FlowKey {
     FlowKey {
         src: Endpoint::new(src, 0),
         dst: Endpoint::new(dst, 0),

@@ -27,10 +27,10 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Whether a new session for `key` would belong to a redundancy group that this node does not forward for.
     pub(super) fn would_be_owned_by_peer(&self, interface: &Interface, key: &FlowKey) -> bool {
-        let parts = &self.env.roles;
-        let is_elsewhere = |group: GroupId| !parts[group].is_forwarding();
+        let roles = &self.env.roles;
+        let is_elsewhere = |group: GroupId| !roles[group].is_forwarding();
         let decide = || self.env.decider().decide(interface, key);
-        parts.is_any_standby() && decide().is_ok_and(|it| it.group.is_some_and(is_elsewhere))
+        roles.is_any_standby() && decide().is_ok_and(|it| it.group.is_some_and(is_elsewhere))
     }
 
     /// Whether the packet was received by the other node and relayed over the fabric.

@@ -58,7 +58,6 @@ pub(super) struct SessionDecision<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct SessionPath {
     pub(super) hops: Hops,
-    /// The source NAT address.
     pub(super) source_nat: Option<IpAddr>,
     /// The destination after translation.
     pub(super) destination: Endpoint,
@@ -194,11 +193,8 @@ impl<'a> Decider<'a> {
     ) -> Delivery<'a> {
         let classified = self.service_key(key);
         let selection = self.policy().classify_flow(from, &classified);
-        self.delivery_via(
-            selection,
-            key,
-            self.choose_egress(selection, &classified, current),
-        )
+        let egress = self.choose_egress(selection, &classified, current);
+        self.delivery_via(selection, key, egress)
     }
 
     /// Builds the delivery of the flow `key` over `egress`, after checking that path against the FIB and the 1:1 NAT
@@ -234,11 +230,10 @@ impl<'a> Decider<'a> {
     /// Applies blackhole routes and inside networks from the FIB to a service with fixed next hops or peers, which
     /// otherwise ignores the FIB.
     fn apply_fib(self, delivery: &mut Delivery<'a>, destination: Endpoint) {
+        let egress = delivery.egress;
         let is_unchecked = |service: &session::policy::Service| {
             matches!(service.route, Route::ServiceRoutes(_) | Route::SvrPeers(_))
-                && delivery
-                    .egress
-                    .is_none_or(|it| it.destination == destination)
+                && egress.is_none_or(|it| it.destination == destination)
         };
         let matched = delivery.selection.service;
         let Some(matched) = matched.filter(|it| is_unchecked(it.service)) else {
@@ -285,15 +280,10 @@ impl<'a> Decider<'a> {
             tenant: delivery.selection.tenant,
             key: path.map_or_else(|| self.service_key(key), |(_, dst)| FlowKey { dst, ..*key }),
         };
-        let policy = self.policy();
-        let verdict = policy.authorize(
-            delivery.selection,
-            (&flow, key.dst.port),
-            delivery.no_service_reason,
-        )?;
-        delivery
-            .drop_reason
-            .map_or(Ok(verdict), |it| Err(it.into()))
+        let (policy, no_service) = (self.policy(), delivery.no_service_reason);
+        let verdict = policy.authorize(delivery.selection, (&flow, key.dst.port), no_service)?;
+        let refusal = delivery.drop_reason.map(Refusal::from);
+        refusal.map_or(Ok(verdict), Err)
     }
 
     /// `key` as used for service matching: a 1:1 NAT destination is replaced by its inside address. Otherwise access to
@@ -311,13 +301,8 @@ impl<'a> Decider<'a> {
         key: &FlowKey,
         delivery: &Delivery<'_>,
     ) -> Result<SessionPath, DropReason> {
-        let Egress {
-            hop: forward,
-            destination,
-            pool,
-            is_live,
-            ..
-        } = delivery.egress.ok_or(DropReason::NoRoute)?;
+        let egress = delivery.egress.ok_or(DropReason::NoRoute)?;
+        let (forward, destination) = (egress.hop, egress.destination);
         let (rules, ingress) = (self.policy().nat(), interface.plan.giid);
         if self.topology.is_broadcast(forward.neighbor) {
             return Err(DropReason::Multicast);
@@ -344,7 +329,7 @@ impl<'a> Decider<'a> {
         }
         let external = match rules.to_public_address(ingress, forward.interface, key.src.ip) {
             Some(remote) => Some(remote),
-            None => self.source_nat_address(delivery, (forward, pool), key)?,
+            None => self.source_nat_address(delivery, (forward, egress.pool), key)?,
         };
         // Reflection: without source NAT the server would answer the client directly (RFC 5382 REQ-8).
         let reflected = (is_redirected && forward.interface == ingress).then_some(key.dst.ip);
@@ -352,7 +337,7 @@ impl<'a> Decider<'a> {
             hops,
             source_nat: external.or(reflected),
             destination,
-            is_live,
+            is_live: egress.is_live,
         })
     }
 
@@ -390,13 +375,9 @@ impl<'a> Decider<'a> {
 }
 
 impl<'a> Delivery<'a> {
-    /// The service that delivers the flow.
     pub(crate) fn service(&self) -> Option<&'a session::policy::Service> {
-        let matched = self
-            .selection
-            .service
-            .filter(|_| self.no_service_reason.is_none());
-        matched.map(|it| it.service)
+        let matched = self.selection.service?;
+        self.no_service_reason.is_none().then_some(matched.service)
     }
 
     pub(crate) fn is_to_peer(&self) -> bool {
@@ -414,9 +395,8 @@ impl BatchEnv {
     ) -> Result<(Hop, Option<IpAddr>), DropReason> {
         let egress = delivery.egress.filter(|it| it.destination == key.dst);
         let egress = egress.ok_or(DropReason::NoRoute)?;
-        let external =
-            self.decider()
-                .source_nat_address(delivery, (egress.hop, egress.pool), key)?;
+        let decider = self.decider();
+        let external = decider.source_nat_address(delivery, (egress.hop, egress.pool), key)?;
         if external.is_some_and(|it| !self.shared.steering.has_port_blocks(it)) {
             return Err(DropReason::NatNoAddress);
         }

@@ -16,7 +16,6 @@ use crate::io::port::Offload;
 use crate::model::plan::PortIndex;
 use crate::neighbors::table::NeighborKey;
 use crate::state::outbox::{Outbox, PipelineStage};
-use crate::state::unresolved::FirstForNeighbor;
 
 /// How the egress stage forwards a packet.
 #[derive(Clone, Copy)]
@@ -29,11 +28,8 @@ pub(super) enum EgressMode {
         size: MtuFit,
     },
     /// The destination is one of the router's NAT addresses, so the packet re-enters the pipeline to reach an inside
-    /// host.
-    Hairpin {
-        /// The interface through which the packet would have left.
-        egress: PortIndex,
-    },
+    /// host. Holds the interface through which the packet would have left.
+    Hairpin(PortIndex),
     /// A copy of the packet is queued until the next hop is resolved.
     AwaitingNeighbor,
 }
@@ -42,7 +38,7 @@ impl EgressMode {
     const fn egress(self) -> Option<PortIndex> {
         match self {
             Self::Transmit { egress, .. } => Some(egress),
-            Self::Hairpin { .. } | Self::AwaitingNeighbor => None,
+            Self::Hairpin(_) | Self::AwaitingNeighbor => None,
         }
     }
 }
@@ -103,16 +99,23 @@ impl<O: Outbox> Pipeline<'_, O> {
             let addresses = (leaving.src.ip, leaving.dst.ip);
             seed_checksum(packet.frame, &packet.ip, addresses, segments)?;
         }
-        let bytes = packet.ip.ip_len();
-        let _progress = self
-            .state
-            .table
-            .record_packet(hit, segment, bytes, self.env.now);
+        self.record_packet(packet, hit, segment);
         // The fast path would deliver later replies of a service-ping to the host.
         if matches!(mode, EgressMode::Transmit { .. }) && !is_ping {
             self.offload_flow(packet, hit);
         }
         self.send(packet, mode)
+    }
+
+    /// Updates the TCP state, idle timer and traffic counters of the session of `packet`.
+    pub(super) fn record_packet(
+        &mut self,
+        packet: &Packet<'_>,
+        hit: SessionMatch,
+        segment: Option<SegmentKind>,
+    ) {
+        let (bytes, now) = (packet.ip.ip_len(), self.env.now);
+        let _progress = self.state.table.record_packet(hit, segment, bytes, now);
     }
 
     /// Checks TTL and MTU, and resolves `hop` for a packet whose translated destination is `dst`.
@@ -136,9 +139,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             && let Some(own) = env.topology.own_address(dst)
             && own.is_nat_address
         {
-            return Ok(EgressMode::Hairpin {
-                egress: egress.port,
-            });
+            return Ok(EgressMode::Hairpin(egress.port));
         }
         let size = mtu_fit(packet, egress.plan.mtu);
         if size == MtuFit::TooBig {
@@ -167,11 +168,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &Packet<'_>,
     ) -> Result<Outcome, DropReason> {
         let held = packet.to_owned_frame(packet.stage);
-        let first = self
-            .state
-            .awaiting_neighbor
-            .hold(neighbor, held, self.env.now);
-        if first.ok_or(DropReason::NeighborPending)? == FirstForNeighbor::Yes {
+        let queue = &mut self.state.awaiting_neighbor;
+        let is_first = queue.hold(neighbor, held, self.env.now);
+        if is_first.ok_or(DropReason::NeighborPending)? {
             self.request_neighbor(neighbor);
         }
         Ok(Outcome::Waiting)
@@ -191,7 +190,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         rewrite::decrement_ttl(packet.frame, &packet.ip)?;
         match mode {
             EgressMode::AwaitingNeighbor => Ok(Outcome::Waiting),
-            EgressMode::Hairpin { egress } => {
+            EgressMode::Hairpin(egress) => {
                 let mut held = packet.to_owned_frame(PipelineStage::Hairpin);
                 held.ingress = egress;
                 self.state.queue_follow_up(held, self.env.now);
@@ -233,15 +232,9 @@ impl<O: Outbox> Pipeline<'_, O> {
                 let interface = self.env.topology.interface(egress);
                 let mtu = interface.map_or(u16::MAX, |it| it.plan.mtu);
                 let Self { state, out, .. } = self;
-                let cut = build::fragment_ipv4(
-                    &mut state.frame_buffer,
-                    whole,
-                    &packet.ip,
-                    mtu,
-                    |piece| {
-                        out.transmit(egress, piece, Offload::None);
-                    },
-                );
+                let send = |piece: &[u8]| out.transmit(egress, piece, Offload::None);
+                let cut =
+                    build::fragment_ipv4(&mut state.frame_buffer, whole, &packet.ip, mtu, send);
                 cut.map(|_| ()).map_err(|_| DropReason::TooBig)
             }
             MtuFit::TooBig => Err(DropReason::TooBig),
@@ -274,7 +267,7 @@ fn adjust_fragment_id(
 ) -> Result<(), DropReason> {
     let will_fragment = match mode {
         EgressMode::Transmit { size, .. } => size == MtuFit::NeedsFragmentation,
-        EgressMode::Hairpin { .. } | EgressMode::AwaitingNeighbor => false,
+        EgressMode::Hairpin(_) | EgressMode::AwaitingNeighbor => false,
     };
     if let IpAddr::V4(inside) = inside
         && (packet.ip.fragment.is_some() || will_fragment)

@@ -137,9 +137,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !is_opening && !groups.all(is_settled) {
             return;
         }
-        if !self.state.may_send_error(env.now) {
-            env.counters.drops.count(DropReason::IcmpRateLimited);
-        } else if build::tcp_reset(&mut self.state.frame_buffer, &packet.ip) {
+        if self.state.may_send_error(env)
+            && build::tcp_reset(&mut self.state.frame_buffer, &packet.ip)
+        {
             self.send_generated(interface);
         }
     }

@@ -23,11 +23,14 @@ const UNLISTED_DROPS: [DropReason; 3] = [
     DropReason::QueueFull,
 ];
 
-/// The drop reasons that refuse a new flow, for which a session record is exported.
-const DENIAL_REASONS: [DropReason; 14] = [
+const FIREWALL_DROPS: [DropReason; 3] = [
     DropReason::FirewallDropped,
     DropReason::FirewallRejected,
     DropReason::FirewallRateLimited,
+];
+
+/// Besides `FIREWALL_DROPS`, the drop reasons that refuse a new flow, for which a session record is exported.
+const DENIAL_REASONS: [DropReason; 11] = [
     DropReason::InnerDestination,
     DropReason::AccessDenied,
     DropReason::NoService,
@@ -99,20 +102,16 @@ impl BatchEnv {
         let service = selection.service.map(|it| it.service);
         let is_denied = reason == DropReason::AccessDenied;
         // A rule that contradicts the reason was never consulted, as for a reply.
-        let access_rule = service
-            .and_then(|it| it.matching_rule(tenant, key.src.ip))
-            .filter(|it| {
-                is_transit
-                    && it.allows != is_denied
-                    && !matches!(reason, DropReason::NoService | DropReason::Multicast)
-            });
-        let firewall_rule = matches!(
-            reason,
-            DropReason::FirewallDropped
-                | DropReason::FirewallRejected
-                | DropReason::FirewallRateLimited
-        )
-        .then(|| self.firewall_rule(from, key, is_transit));
+        let is_consulted =
+            is_transit && !matches!(reason, DropReason::NoService | DropReason::Multicast);
+        let access_rule = service.and_then(|it| it.matching_rule(tenant, key.src.ip));
+        let access_rule = access_rule.filter(|it| is_consulted && it.allows != is_denied);
+        let is_firewall_drop = FIREWALL_DROPS.contains(&reason);
+        let rule = if is_firewall_drop {
+            self.firewall_rule(from, key, is_transit)
+        } else {
+            access_rule
+        };
         let drop = RecentDrop {
             unix_ms: self.unix_ms,
             packets: 1,
@@ -121,9 +120,7 @@ impl BatchEnv {
             key: *key,
             tenant: tenant.cloned(),
             service: access_rule.and(service).map(|it| it.name.clone()),
-            rule: firewall_rule
-                .unwrap_or(access_rule)
-                .map(|it| it.text.clone()),
+            rule: rule.map(|it| it.text.clone()),
         };
         let mut log = self.counters.flow_log.lock();
         if is_transit && is_denied {
@@ -133,7 +130,7 @@ impl BatchEnv {
         {
             log.hits.count_decision(tenant, None);
         }
-        if self.recorded.denials && DENIAL_REASONS.contains(&reason) {
+        if self.recorded.denials && (is_firewall_drop || DENIAL_REASONS.contains(&reason)) {
             log.queue.push_denial(&drop);
         }
         log.drops.add(drop);

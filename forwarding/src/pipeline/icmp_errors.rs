@@ -3,7 +3,6 @@
 //! The source is the ingress interface's address of the packet's family, so that traceroute shows the gateway. Each
 //! shard has a rate limit, and counts the errors that it suppresses.
 
-use types::DropReason;
 use wire::build;
 use wire::icmp::ErrorCause;
 
@@ -30,8 +29,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             interface.source_for(packet.ip.src).map(|it| it.ip)
         };
         let Some(source) = source else { return };
-        if !self.state.may_send_error(env.now) {
-            env.counters.drops.count(DropReason::IcmpRateLimited);
+        if !self.state.may_send_error(env) {
             return;
         }
         let scratch = &mut self.state.frame_buffer;

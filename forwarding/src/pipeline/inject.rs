@@ -13,6 +13,7 @@ use super::{Outcome, Packet, Pipeline};
 use crate::io::gso::seed_checksum;
 use crate::io::port::Offload;
 use crate::model::plan::{AddressKind, Interface};
+use crate::model::scope::is_link_local_v6;
 use crate::neighbors::table::NeighborKey;
 use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
@@ -72,9 +73,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        let (speaker, src) = (self.env.routing.punt_filter.as_deref(), packet.ip.src);
-        let is_loopback = speaker.is_some_and(|it| it.loopbacks.contains(&src));
-        let role = match self.env.topology.own_address_on(interface, src) {
+        let (filter, src) = (self.env.routing.punt_filter.as_deref(), packet.ip.src);
+        let is_loopback = filter.is_some_and(|it| it.loopbacks.contains(&src));
+        let kind = match self.env.topology.own_address_on(interface, src) {
             Some(own) => own.kind,
             None if is_loopback && interface.plan.shared => AddressKind::Virtual,
             None if is_loopback => AddressKind::Local,
@@ -82,16 +83,14 @@ impl<O: Outbox> Pipeline<'_, O> {
             None => return Ok(Outcome::Consumed),
         };
         // Such a Hello names no designated router, so a helper would elect another one when the restart ends.
+        let message = || packet.frame.get(packet.ip.layout.l4..);
         if packet.ip.protocol == Protocol::OSPF
-            && speaker.is_some_and(|it| it.restarting_ospf.contains(&(interface.plan.giid, src)))
-            && packet
-                .frame
-                .get(packet.ip.layout.l4..)
-                .is_some_and(wire::ospf::is_one_way_hello)
+            && filter.is_some_and(|it| it.restarting_ospf.contains(&(interface.plan.giid, src)))
+            && message().is_some_and(wire::ospf::is_one_way_hello)
         {
             return Ok(Outcome::Consumed);
         }
-        if role == AddressKind::Virtual && !self.env.role_on(interface).is_active() {
+        if kind == AddressKind::Virtual && !self.env.role_on(interface).is_active() {
             return Err(DropReason::Standby);
         }
         if !self.frr_may_send(interface, packet)? {
@@ -109,7 +108,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 }
             }
         };
-        rewrite::set_macs(packet.frame, dst, interface.mac_for(role, packet.ip.dst));
+        rewrite::set_macs(packet.frame, dst, interface.mac_for(kind, packet.ip.dst));
         let (frame, offload) = finalize_frame(packet)?;
         self.out.transmit(interface.port, frame, offload);
         Ok(Outcome::Sent)
@@ -124,10 +123,10 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<NeighborKey, DropReason> {
         let giid = interface.plan.giid;
         let key = portless_key(src, dst, protocol);
-        let neighbor = if matches!(dst, IpAddr::V6(dst) if dst.is_unicast_link_local()) {
+        let neighbor = if is_link_local_v6(dst) {
             dst
         } else {
-            let hop = self.env.route(dst, &key, |egress| egress == giid);
+            let hop = self.env.decider().route(dst, &key, |it| it == giid);
             hop.ok_or(DropReason::NoRoute)?.neighbor
         };
         Ok(NeighborKey {
@@ -141,16 +140,14 @@ impl BatchEnv {
     /// The next hop for a packet that a local service sends. Prefers the interface of the source address, so that a
     /// reply leaves by the uplink of its request.
     pub(crate) fn route_from_service(&self, flow: &FlowKey) -> Option<Hop> {
-        let topology = &self.topology;
-        let through = |interface| self.decider().reply_hop(interface, &flow.reversed()).ok();
-        let home = topology
-            .own_address(flow.src.ip)
-            .and_then(|own| topology.interface(own.port));
+        let (topology, decider) = (&self.topology, self.decider());
+        let through = |interface| decider.reply_hop(interface, &flow.reversed()).ok();
+        let home = topology.interface_with_address(flow.src.ip);
         home.and_then(through).or_else(|| {
-            let routed = self.route(flow.dst.ip, flow, |giid| topology.by_giid(giid).is_some());
+            let routed = decider.fib_hop(flow);
             let is_live = |hop: &Hop| self.routing.next_hops.is_live(*hop);
             let uplinks = topology.interfaces.iter().filter(|it| it.plan.source_nat);
-            let preferred = self.decider().uplink_hop(flow).into_iter().chain(routed);
+            let preferred = decider.uplink_hop(flow).into_iter().chain(routed);
             let mut hops = preferred.chain(uplinks.filter_map(through));
             hops.clone().find(is_live).or_else(|| hops.next())
         })

@@ -5,8 +5,6 @@
 //! (RFC 5382 REQ-4), which also gives scanners no response. On other addresses the sender gets an
 //! error.
 
-use std::net::IpAddr;
-
 use types::DropReason;
 use wire::icmp::ErrorCause;
 use wire::{IpPacket, Payload, build, rewrite};
@@ -14,6 +12,7 @@ use wire::{IpPacket, Payload, build, rewrite};
 use super::{Outcome, Packet, Pipeline};
 use crate::io::port::Offload;
 use crate::model::plan::{AddressKind, Interface, OwnAddress};
+use crate::model::scope::is_link_local_v6;
 use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -37,7 +36,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
         own: OwnAddress,
     ) -> Result<Outcome, DropReason> {
-        let own = if is_link_local(packet.ip.dst) {
+        let own = if is_link_local_v6(packet.ip.dst) {
             let scoped = self.env.topology.own_address_on(interface, packet.ip.dst);
             scoped.ok_or(DropReason::MartianDestination)?
         } else {
@@ -95,15 +94,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
         own: OwnAddress,
     ) -> Result<Outcome, DropReason> {
-        if !(is_link_local(packet.ip.src) && is_link_local(packet.ip.dst)) {
+        if !(is_link_local_v6(packet.ip.src) && is_link_local_v6(packet.ip.dst)) {
             super::ingress::check_martian(&packet.ip)?;
         }
-        if self
-            .env
-            .topology
-            .own_address_on(interface, packet.ip.src)
-            .is_some()
-        {
+        if self.env.topology.is_own_on(interface, packet.ip.src) {
             return Err(DropReason::MartianSource);
         }
         if packet.offload == Offload::ChecksumMissing {
@@ -142,8 +136,4 @@ fn is_request(ip: &IpPacket, own: OwnAddress) -> bool {
         | Payload::Vrrp
         | Payload::LaterFragment => false,
     }
-}
-
-const fn is_link_local(address: IpAddr) -> bool {
-    matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local())
 }

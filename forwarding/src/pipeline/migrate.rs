@@ -16,9 +16,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
         key: &FlowKey,
     ) -> Result<Option<Outcome>, DropReason> {
-        let steering = &self.env.shared.steering;
-        let Some(former) = steering.previous_shard(key, self.classify_arrival(interface, key))
-        else {
+        let mode = self.classify_arrival(interface, key);
+        let Some(former) = self.env.shared.steering.previous_shard(key, mode) else {
             return Ok(None);
         };
         if self.state.table.lookup(key).is_some() {
@@ -44,14 +43,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         let steering = &self.env.shared.steering;
         let owner = steering.owner_shard(key, self.classify_arrival(interface, key));
         if let Some(session) = self.state.migration.take_session(key)
-            && let Err(refused) = self
+            && !self
                 .state
                 .send_sessions(owner, vec![session], self.env, self.out)
         {
-            let (state, now) = (&mut *self.state, self.env.now);
-            state
-                .migration
-                .requeue_sessions(refused, now, &mut state.ended_sessions);
             return Err(DropReason::QueueFull);
         }
         match self.hand_to_shard(owner, packet, PipelineStage::AtOwner(*key))? {

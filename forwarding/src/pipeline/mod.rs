@@ -57,6 +57,7 @@ use crate::state::local::ShardState;
 use crate::state::outbox::{InputFrame, Outbox, PipelineStage};
 use crate::state::unresolved::UnresolvedFrame;
 
+pub(crate) use classify::portless_key;
 pub(crate) use decision::{Decider, Delivery, ingress_of as policy_ingress};
 pub use punt::flow_of;
 pub(crate) use revalidation_rules::RevalidationResult;
@@ -111,14 +112,9 @@ pub(crate) struct Pipeline<'a, O> {
 }
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Runs one frame through the pipeline.
     pub(crate) fn run(&mut self, input: InputFrame<'_>) -> Result<Outcome, DropReason> {
-        let InputFrame {
-            ingress,
-            frame,
-            offload,
-            stage,
-        } = input;
+        let (ingress, stage) = (input.ingress, input.stage);
+        let (frame, offload) = (input.frame, input.offload);
         let topology = &self.env.topology;
         let interface = topology.interface(ingress).ok_or(DropReason::NotForUs)?;
         let parsed = parse(frame);

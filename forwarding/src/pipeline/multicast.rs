@@ -56,8 +56,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             let table = env.shared.multicast.table.load();
             table.plan.check_receiver(giid, packet.ip.dst, group)?;
         }
-        let speaker = env.routing.punt_filter.as_ref();
-        Ok(speaker.is_some_and(|it| it.pim_interfaces.contains(&giid)))
+        let filter = env.routing.punt_filter.as_ref();
+        Ok(filter.is_some_and(|it| it.pim_interfaces.contains(&giid)))
     }
 
     fn route_multicast(
@@ -119,17 +119,12 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// send Asserts and Registers.
     fn copy_to_pimd(&mut self, interface: &Interface, packet: &Packet<'_>, route: Option<&Route>) {
         let (env, giid) = (self.env, interface.plan.giid);
-        let is_sample = env
-            .shared
-            .multicast
-            .should_sample(giid, &packet.ip, env.now);
+        let sampler = &env.shared.multicast;
+        let is_sample = sampler.should_sample(giid, &packet.ip, env.now);
         // Separate limits keep Registers from displacing samples.
         let (punt, class) = (&env.shared.punt, (PuntService::PimData, is_sample.into()));
-        if (is_sample || route.is_some_and(|it| it.is_registering))
-            && punt
-                .check_rate_limit(class, &interface.plan, env.now)
-                .is_ok()
-        {
+        let admit = || punt.check_rate_limit(class, &interface.plan, env.now);
+        if (is_sample || route.is_some_and(|it| it.is_registering)) && admit().is_ok() {
             let _forwarded_anyway = self.out.punt(giid, packet.frame, packet.offload);
         }
     }

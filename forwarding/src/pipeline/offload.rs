@@ -31,12 +31,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
         };
         let is_installed = |session: &Session| self.out.is_offloaded(&entry(session));
-        if !plain
-            || !self
-                .state
-                .table
-                .try_mark_offloaded(hit, generation, is_installed)
-        {
+        let table = &mut self.state.table;
+        if !plain || !table.try_mark_offloaded(hit, generation, is_installed) {
             return;
         }
         self.state.evict_offloaded(self.out);

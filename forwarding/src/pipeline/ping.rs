@@ -69,9 +69,7 @@ impl BatchEnv {
             received_at: self.now,
         };
         let sequence = u16::from_be_bytes([high, low]);
-        self.shared
-            .pending_echoes
-            .lock()
-            .deliver(reply, sequence, response)
+        let mut pending = self.shared.pending_echoes.lock();
+        pending.deliver(reply, sequence, response)
     }
 }

@@ -88,8 +88,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<bool, DropReason> {
-        let (env, plan) = (self.env, &interface.plan);
-        let subscribers = env.shared.punt.subscribers.load();
+        let (env, plan, punt) = (self.env, &interface.plan, &self.env.shared.punt);
+        let subscribers = punt.subscribers.load();
         let Some(subscriber) = subscribers.get(&service).filter(|it| !it.queue.is_closed()) else {
             return Ok(false);
         };
@@ -128,9 +128,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             env.decider().reply_hop(interface, &flow)?;
         }
-        env.shared
-            .punt
-            .check_rate_limit((service, class), plan, env.now)?;
+        punt.check_rate_limit((service, class), plan, env.now)?;
         let (frame, offload) = finalize_frame(packet)?;
         let punted = PuntedFrame {
             interface: plan.giid,
@@ -146,24 +144,18 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some(own) = topology.own_address_on(interface, ip.dst) else {
             return ip.dst == Ipv4Addr::BROADCAST || topology.is_broadcast(ip.dst);
         };
-        own.kind == AddressKind::Local
-            || topology
-                .interface(own.port)
-                .is_some_and(|home| self.env.role_on(home).is_forwarding())
+        let is_forwarding = |home| self.env.role_on(home).is_forwarding();
+        own.kind == AddressKind::Local || topology.interface(own.port).is_some_and(is_forwarding)
     }
 
     /// Whether FRR runs on this node, and the packet is from one of its neighbours.
     fn is_routing_protocol(&self, interface: &Interface, ip: &IpPacket) -> bool {
-        let speaker = self.env.routing.punt_filter.as_ref();
-        speaker.is_some_and(|speaker| {
-            speaker.accepts(interface.plan.giid, ip)
+        let filter = self.env.routing.punt_filter.as_ref();
+        filter.is_some_and(|filter| {
+            filter.accepts(interface.plan.giid, ip)
                 && (ip.dst.is_multicast()
-                    || self
-                        .env
-                        .topology
-                        .own_address_on(interface, ip.dst)
-                        .is_some()
-                    || speaker.loopbacks.contains(&ip.dst))
+                    || self.env.topology.is_own_on(interface, ip.dst)
+                    || filter.loopbacks.contains(&ip.dst))
         })
     }
 
@@ -190,9 +182,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         let punt = &self.env.shared.punt;
         punt.check_rate_limit((service, 0), &interface.plan, self.env.now)?;
         let (frame, offload) = finalize_frame(packet)?;
-        self.out
-            .punt(interface.plan.giid, frame, offload)
-            .map_err(|_| DropReason::QueueFull)
+        let queued = self.out.punt(interface.plan.giid, frame, offload);
+        queued.map_err(|_| DropReason::QueueFull)
     }
 }
 

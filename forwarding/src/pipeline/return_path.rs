@@ -9,15 +9,15 @@ use super::decision::{Decider, ingress_of};
 use crate::model::plan::Interface;
 
 impl Decider<'_> {
-    /// The next hop of the flow `key` to `destination`, through an interface for which `suits` is true.
+    /// The next hop of the flow `key` to `destination`, through an interface for which `is_allowed` is true.
     pub(super) fn route(
         self,
         destination: IpAddr,
         key: &FlowKey,
-        suits: impl Fn(types::Giid) -> bool,
+        is_allowed: impl Fn(types::Giid) -> bool,
     ) -> Option<Hop> {
         self.routing
-            .next_hop(&self.topology.plan.fib, destination, key, suits)
+            .next_hop(&self.topology.plan.fib, destination, key, is_allowed)
     }
 
     /// The next hop of replies that should leave by `interface`: its route to the source, its gateway, or an equivalent interface.
@@ -31,9 +31,8 @@ impl Decider<'_> {
     fn reply_gateway(self, interface: &Interface, key: &FlowKey) -> Option<Hop> {
         let (plan, source) = (&self.topology.plan, key.src.ip);
         let gateways = &plan.policy.nat().interface(interface.plan.giid)?.gateways;
-        let neighbor = *gateways
-            .iter()
-            .find(|it| it.is_ipv4() == source.is_ipv4())?;
+        let is_of_family = |it: &&IpAddr| it.is_ipv4() == source.is_ipv4();
+        let neighbor = *gateways.iter().find(is_of_family)?;
         self.is_external(source).then_some(Hop {
             interface: interface.plan.giid,
             neighbor,
@@ -124,12 +123,9 @@ impl Decider<'_> {
             return false;
         }
         // Only a default route leads to the unspecified address.
-        let unspecified = Hop {
-            neighbor: key.src.ip,
-            ..forward
-        }
-        .unrouted()
-        .neighbor;
+        let mut to_source = forward;
+        to_source.neighbor = key.src.ip;
+        let unspecified = to_source.unrouted().neighbor;
         let has_default = self.route(unspecified, key, |it| it == ingress).is_some();
         let is_local_tenant = tenant.is_some() && reverse.neighbor == key.src.ip;
         self.topology.has_source_nat(interface) || has_default && !is_local_tenant

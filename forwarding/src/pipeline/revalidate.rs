@@ -47,11 +47,8 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Whether a packet that was queued for the unresponsive neighbour `dead` now has another next hop. Ends a session
     /// that was kept on `dead` only because of its source NAT address.
     pub(crate) fn has_other_next_hop(&mut self, packet: &Packet<'_>, dead: NeighborKey) -> bool {
-        let Some(key) = packet
-            .ip
-            .flow_key()
-            .filter(|_| self.env.roles.forwards_any())
-        else {
+        let key = packet.ip.flow_key();
+        let Some(key) = key.filter(|_| self.env.roles.forwards_any()) else {
             return false;
         };
         let is_dead = |hop: Hop| NeighborKey::from(hop) == dead;
@@ -93,10 +90,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.state.evict_offloaded(self.out);
         }
         if let Some(session) = self.state.table.get(slot)
-            && matches!(
-                session.tcp_state(),
-                Some(TcpState::Established | TcpState::FinWait(_))
-            )
+            && let Some(TcpState::Established | TcpState::FinWait(_)) = session.tcp_state()
         {
             let key = session.key(Direction::Forward);
             let back = session.hop(Direction::Reverse);
@@ -123,9 +117,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.env.count_session_end(&record, reason);
             self.state.ended_sessions.push(record);
         }
-        self.env
-            .shared
-            .release_nat_state(&mut self.state.ended_sessions, self.env.now);
+        self.state.release_ended(self.env);
     }
 }
 

@@ -20,16 +20,25 @@ use crate::model::plan::Interface;
 /// The result of revalidating a session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum RevalidationResult {
-    /// The session is unchanged.
     Unchanged,
     /// The session continues with these next hops.
     Rerouted(Hops),
-    /// The session has moved to other SVR waypoints.
+    /// The session has moved to other SVR waypoints (the addresses and ports that carry it between the two routers).
     WaypointsChanged,
     /// The session cannot keep its translation. It ends, and a TCP initiator gets a reset.
     Aborted,
     /// The session ends, because policy no longer allows it.
     Ended,
+}
+
+impl RevalidationResult {
+    pub(super) fn reroute_if_changed(current: Hops, wanted: Hops) -> Self {
+        if wanted == current {
+            Self::Unchanged
+        } else {
+            Self::Rerouted(wanted)
+        }
+    }
 }
 
 /// The keys and next hops of an existing session without an SVR peer, as input to revalidation.
@@ -73,7 +82,6 @@ impl ExistingSession {
         }
     }
 
-    /// The session's source NAT address, if it has one.
     fn source_nat_address(&self) -> Option<IpAddr> {
         Some(self.reverse.dst.ip).filter(|it| *it != self.forward.src.ip)
     }
@@ -126,11 +134,7 @@ impl<'a> Decider<'a> {
                 reverse: current.reverse.unrouted(),
             },
         };
-        if hops == current {
-            RevalidationResult::Unchanged
-        } else {
-            RevalidationResult::Rerouted(hops)
-        }
+        RevalidationResult::reroute_if_changed(current, hops)
     }
 
     /// Whether the service that now matches could use the session's egress interface, and policy allows that.
@@ -160,24 +164,21 @@ impl<'a> Decider<'a> {
             ..egress
         };
         let delivery = self.delivery_via(best.selection, key, Some(kept));
-        is_offered
-            && self
-                .authorize(session.ingress, key, &delivery, None)
-                .is_ok()
+        let authorize = || self.authorize(session.ingress, key, &delivery, None);
+        is_offered && authorize().is_ok()
     }
 
     /// Whether the egress interface of `session` still exists and has its source NAT address.
     fn is_nat_address_valid(self, session: &ExistingSession) -> bool {
         let (giid, rules) = (session.hops.forward.interface, self.policy().nat());
-        self.topology.by_giid(giid).is_some_and(|egress| {
-            session.source_nat_address().is_none_or(|external| {
-                egress.plan.source_nat && egress.plan.addresses.iter().any(|it| it.ip == external)
-                    || rules
-                        .pool_entries(giid)
-                        .any(|it| it.prefix.contains(&external))
-                    || rules.to_public_address(session.ingress, giid, session.forward.src.ip)
-                        == Some(external)
-            })
+        let Some(egress) = self.topology.by_giid(giid) else {
+            return false;
+        };
+        session.source_nat_address().is_none_or(|ip| {
+            egress.plan.source_nat && egress.plan.addresses.iter().any(|it| it.ip == ip)
+                || rules.pool_entries(giid).any(|it| it.prefix.contains(&ip))
+                || rules.to_public_address(session.ingress, giid, session.forward.src.ip)
+                    == Some(ip)
         })
     }
 }

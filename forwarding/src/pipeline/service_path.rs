@@ -27,11 +27,8 @@ impl<'a> Decider<'a> {
                             && (path.destination != key.dst || it.hop == path.hop)
                     })
                 };
-                routes.choose_egress(
-                    (selection.tenant, key),
-                    |route| self.resolve_service_route(route, key),
-                    is_current,
-                )
+                let resolve = |route| self.resolve_service_route(route, key);
+                routes.choose_egress((selection.tenant, key), resolve, is_current)
             }
             Route::Fib => self.fib_egress(key),
             Route::SvrPeers(_) => None,
@@ -51,11 +48,9 @@ impl<'a> Decider<'a> {
                     let Some(dst) = route.translate_destination(key.dst) else {
                         continue;
                     };
+                    let via = |next| self.egress_via_next_hop(route, next, dst);
                     match &route.next_hops {
-                        Some(hops) => all.extend(
-                            hops.iter()
-                                .filter_map(|it| self.egress_via_next_hop(route, it, dst)),
-                        ),
+                        Some(hops) => all.extend(hops.iter().filter_map(via)),
                         None => all.extend(self.fib_egresses(dst)),
                     }
                 }
@@ -78,10 +73,8 @@ impl<'a> Decider<'a> {
         let backup = self.routing.next_hops.live_routes.lookup(destination.ip);
         let backup =
             backup.filter(|it| route.as_ref().is_some_and(|best| best.prefix == it.prefix));
-        let hops = route
-            .into_iter()
-            .chain(backup)
-            .flat_map(|it| it.path.target().hops());
+        let routes = route.into_iter().chain(backup);
+        let hops = routes.flat_map(|it| it.path.target().hops());
         hops.filter(move |it| self.topology.by_giid(it.interface).is_some())
             .map(move |it| {
                 let hop = Hop {
@@ -114,11 +107,8 @@ impl<'a> Decider<'a> {
             src: Endpoint::new(key.src.ip, 0),
             ..*key
         };
-        let chosen = routes.choose_egress(
-            (None, &portless),
-            |it| self.resolve_service_route(it, key),
-            |_| false,
-        );
+        let resolve = |route| self.resolve_service_route(route, key);
+        let chosen = routes.choose_egress((None, &portless), resolve, |_| false);
         Some(chosen?.hop)
     }
 
@@ -138,9 +128,10 @@ impl<'a> Decider<'a> {
             let hop = self.fib_hop(&FlowKey { dst, ..*key })?;
             return Some(self.egress_via_route(route, (hop, None), dst));
         };
+        let via = |next| self.egress_via_next_hop(route, next, dst);
         next_hops
             .iter()
-            .filter_map(|it| self.egress_via_next_hop(route, it, dst))
+            .filter_map(via)
             .min_by_key(|it| !it.is_live)
     }
 
@@ -176,10 +167,8 @@ impl<'a> Decider<'a> {
         }
     }
 
-    fn fib_hop(self, key: &FlowKey) -> Option<Hop> {
-        self.route(key.dst.ip, key, |giid| {
-            self.topology.by_giid(giid).is_some()
-        })
+    pub(super) fn fib_hop(self, key: &FlowKey) -> Option<Hop> {
+        self.route(key.dst.ip, key, |it| self.topology.by_giid(it).is_some())
     }
 }
 
@@ -187,14 +176,10 @@ impl BatchEnv {
     /// Consumes `packet` if it is the reply to a service path's reachability probe. Returns whether it did.
     pub(super) fn take_probe_reply(&self, packet: &Packet<'_>) -> bool {
         let ip = &packet.ip;
-        if !matches!(
-            ip.payload,
-            Payload::Echo {
-                request: false,
-                id: PROBE_ECHO_ID
-            }
-        ) || !self.topology.is_own(ip.dst)
-        {
+        let Payload::Echo { request, id } = ip.payload else {
+            return false;
+        };
+        if request || id != PROBE_ECHO_ID || !self.topology.is_own(ip.dst) {
             return false;
         }
         let Some(&[.., high, low]) = ip.l4(packet.frame).first_chunk::<8>() else {

@@ -43,10 +43,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         path: SessionPath,
     ) -> Result<FlowKey, DropReason> {
         let steering = &self.env.shared.steering;
-        let inside = FlowKey {
-            dst: path.destination,
-            ..*key
-        };
+        let dst = path.destination;
+        let inside = FlowKey { dst, ..*key };
         let is_redirected = inside != *key;
         let source = match path.source_nat {
             Some(external) if steering.has_port_blocks(external) => {
@@ -85,16 +83,12 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Endpoint, DropReason> {
         let next =
             |port: &u16| (!key.protocol.is_portless()).then(|| port.wrapping_add(STATIC_PORT_STEP));
+        let aliases = &self.env.shared.steering.aliases;
         let is_claimed = |source: &Endpoint| {
             let reply = reply_key(inside, *source);
             reply != *key
                 && self.state.table.lookup(&reply).is_none()
-                && self
-                    .env
-                    .shared
-                    .steering
-                    .aliases
-                    .insert_if_absent(reply, *inside)
+                && aliases.insert_if_absent(reply, *inside)
         };
         core::iter::successors(Some(key.src.port), next)
             .take(STATIC_PORT_TRIES)
@@ -131,9 +125,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         if mapping != Err(DropReason::NatExhausted) {
             return mapping;
         }
-        let evicted = self
-            .evict(key, session::Shortage::NatPorts(external))
-            .ok_or(DropReason::NatExhausted)?;
+        let evicted = self.evict(key, session::Shortage::NatPorts(external));
+        let evicted = evicted.ok_or(DropReason::NatExhausted)?;
         // Under one lock, so that no other shard takes the port in between.
         let (mut batch, outside) = (NatBatch::new(&env.shared, env.now), evicted.reverse.dst);
         batch.release(&Translation::of(&evicted));

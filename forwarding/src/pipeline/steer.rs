@@ -11,10 +11,8 @@ use types::{DropReason, FlowKey};
 use super::{Outcome, Packet, Pipeline};
 use crate::io::port::Offload;
 use crate::model::plan::Interface;
-use crate::state::fragments::HeldFragment;
 use crate::state::outbox::{InputFrame, Outbox, PipelineStage};
 use crate::state::steering::{ShardIndex, SteeringMode};
-use crate::state::unresolved::UnresolvedFrame;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Hands a packet to the shard that owns the flow `key`, or processes it if this shard does.
@@ -101,10 +99,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         datagram: FragmentKey,
         packet: &Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        let held = HeldFragment {
-            ingress: packet.ingress,
-            frame: packet.frame.to_vec(),
-        };
+        let mut held = packet.to_owned_frame(PipelineStage::Fragment);
+        held.offload = Offload::None;
         if self.state.held_fragments.hold(datagram, held) {
             Ok(Outcome::Waiting)
         } else {
@@ -115,12 +111,6 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Resumes the fragments that arrived before the first fragment of `datagram`.
     fn release_fragments(&mut self, datagram: FragmentKey) {
         for held in self.state.held_fragments.take(&datagram) {
-            let held = UnresolvedFrame {
-                ingress: held.ingress,
-                frame: held.frame,
-                offload: Offload::None,
-                stage: PipelineStage::Fragment,
-            };
             self.state.queue_follow_up(held, self.env.now);
         }
     }

@@ -6,6 +6,7 @@ use wire::packet::{Frame, parse};
 use wire::{IpPacket, Payload};
 
 use super::Pipeline;
+use super::admission::drop_reason_of;
 use super::classify::reply_key;
 use super::decision::{CurrentPath, SessionDecision, SessionPath, ingress_of};
 use super::ingress::check_addresses;
@@ -46,18 +47,14 @@ impl<O: Outbox> Pipeline<'_, O> {
             (None, Some(own))
                 if !self.is_hairpin_target(interface, key) && !policy.matches_port_forward(key) =>
             {
-                let drop_reason = env.trace_local(interface, key, own, &mut trace).err();
-                return Some(Trace {
-                    drop_reason,
-                    is_local: true,
-                    ..trace
-                });
+                trace.drop_reason = env.trace_local(interface, key, own, &mut trace).err();
+                trace.is_local = true;
+                return Some(trace);
             }
             (None, _) => self.trace_transit(interface, key, &mut trace),
         };
-        trace.drop_reason = hop
-            .and_then(|hop| self.trace_next_hop(hop, running, &mut trace))
-            .err();
+        let result = hop.and_then(|hop| self.trace_next_hop(hop, running, &mut trace));
+        trace.drop_reason = result.err();
         Some(trace)
     }
 
@@ -86,12 +83,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         let key = session.key(hit.direction);
         let leaving = session.outgoing_key(hit.direction);
         trace.service = Some(session.service().clone());
+        let (decider, current) = (self.env.decider(), CurrentPath::of_session(session));
         if hit.direction == types::Direction::Forward
-            && let Ok(decision) = self.env.decider().decide_with_path(
-                interface,
-                &key,
-                Some(CurrentPath::of_session(session)),
-            )
+            && let Ok(decision) = decider.decide_with_path(interface, &key, Some(current))
         {
             trace.rule = Some(decision.verdict.rule.text.clone());
             trace.route = self.env.trace_route(&decision, &key);
@@ -130,11 +124,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         let service = selection.service.map(|it| it.service);
         trace.service = service.map(|it| it.name.clone());
         let rules = service.into_iter().flat_map(|it| &it.rules);
-        trace.allowing_rules = rules
-            .filter(|it| it.allows)
-            .take(MAX_LISTED_RULES)
-            .map(|it| it.text.clone())
-            .collect();
+        let allowing = rules.filter(|it| it.allows).take(MAX_LISTED_RULES);
+        trace.allowing_rules = allowing.map(|it| it.text.clone()).collect();
         let decision = env.decider().decide(interface, key);
         let access_rule = service.and_then(|it| it.matching_rule(selection.tenant, key.src.ip));
         let rule = match &decision {
@@ -170,11 +161,8 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     fn check_session_limits(&mut self, key: &FlowKey) -> Result<(), DropReason> {
         let shortage = self.state.table.exceeded_limit(key.src.ip);
-        match shortage.filter(|it| !self.can_evict(key, *it)) {
-            None => Ok(()),
-            Some(Shortage::HostLimit) => Err(DropReason::HostLimit),
-            Some(Shortage::TableFull | Shortage::NatPorts(_)) => Err(DropReason::SessionTableFull),
-        }
+        let shortage = shortage.filter(|it| !self.can_evict(key, *it));
+        shortage.map(drop_reason_of).map_or(Ok(()), Err)
     }
 
     fn check_nat_available(&mut self, key: &FlowKey, path: SessionPath) -> Result<(), DropReason> {
@@ -187,11 +175,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             let reply = reply_key(&inside, Endpoint::new(external, 0));
             let is_taken =
                 key.protocol.is_portless() && shared.steering.aliases.get(&reply).is_some();
-            return if is_taken {
-                Err(DropReason::NatConflict)
-            } else {
-                Ok(())
-            };
+            return (!is_taken).then_some(()).ok_or(DropReason::NatConflict);
         }
         let checked = shared.nat.lock().check_flow(&inside, external, now);
         if checked == Err(DropReason::NatExhausted)
@@ -211,11 +195,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         trace: &mut Trace,
     ) -> Result<(), DropReason> {
         let (env, interface, ip) = (self.env, hop.interface, hop.neighbor);
-        let egress = env
-            .topology
-            .by_giid(interface)
-            .filter(|_| !hop.is_unrouted());
-        let egress = egress.ok_or(DropReason::NoRoute)?;
+        if hop.is_unrouted() {
+            return Err(DropReason::NoRoute);
+        }
+        let egress = env.egress_of(hop)?;
         trace.egress = Some(egress.plan.name.clone());
         // A hairpinned packet does not leave.
         if env.topology.is_own(ip) {
@@ -229,10 +212,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         if env.shared.unresponsive_gateways.lock().contains(&hop) || !(is_known || is_live) {
             return Err(DropReason::NeighborUnreachable);
         }
+        let is_running = |it: &Interface| it.plan.addresses == egress.plan.addresses;
         let can_ask = env.role_on(egress).is_forwarding()
-            && running
-                .by_giid(interface)
-                .is_some_and(|it| it.plan.addresses == egress.plan.addresses);
+            && running.by_giid(interface).is_some_and(is_running);
         let state = match (is_known, is_live) {
             (true, true) => NextHopState::Resolved,
             (true, false) => NextHopState::Failing,
@@ -253,7 +235,8 @@ impl BatchEnv {
         if let Some(name) = &query.ingress {
             return all.find(|it| it.plan.name == *name);
         }
-        let back = self.route(query.key.src.ip, &query.key, |_| true);
+        let key = &query.key;
+        let back = self.decider().route(key.src.ip, key, |_| true);
         back.and_then(|hop| self.topology.by_giid(hop.interface))
             .or_else(|| all.find(|it| self.decider().is_uplink(it.plan.giid)))
     }
@@ -285,9 +268,8 @@ impl BatchEnv {
         let decider = self.decider();
         let mut rules = |default| {
             let decision = decider.decide_local(interface, key, default);
-            trace.rule = decision
-                .unwrap_or_else(|it| it.rule)
-                .map(|it| it.label.text.clone());
+            let rule = decision.unwrap_or_else(|it| it.rule);
+            trace.rule = rule.map(|it| it.label.text.clone());
             decision.map(drop).map_err(DropReason::from)
         };
         let punted = synthesize_packet(interface, key)
@@ -318,11 +300,9 @@ impl BatchEnv {
         ip: &IpPacket,
         rules: &mut impl FnMut(Result<(), DropReason>) -> Result<(), DropReason>,
     ) -> Option<Result<(), DropReason>> {
-        let (speaker, policy) = (
-            self.routing.punt_filter.as_ref(),
-            &self.topology.plan.policy,
-        );
-        if speaker.is_some_and(|it| it.accepts(interface.plan.giid, ip)) {
+        let filter = self.routing.punt_filter.as_ref();
+        let policy = &self.topology.plan.policy;
+        if filter.is_some_and(|it| it.accepts(interface.plan.giid, ip)) {
             return Some(Ok(()));
         }
         let candidate = PuntCandidate {
@@ -342,9 +322,8 @@ impl BatchEnv {
         };
         let subscribers = self.shared.punt.subscribers.load();
         services.iter().find_map(|service| {
-            let subscriber = subscribers
-                .get(service)
-                .filter(|it| !it.queue.is_closed())?;
+            let subscriber = subscribers.get(service);
+            let subscriber = subscriber.filter(|it| !it.queue.is_closed())?;
             let denied = Err(DropReason::HostServiceDenied);
             let mut result = match (subscriber.filter)(&candidate) {
                 PuntVerdict::Ignore => return None,

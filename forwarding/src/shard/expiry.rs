@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use session::FragmentKey;
+use session::{FragmentKey, Session};
 use types::{Direction, DropReason, ForwardingState, Instant};
 
 use crate::neighbors::table::NeighborKey;
 use crate::shard::Shard;
-use crate::state::local::ShardState;
 use crate::state::offload::fast_path_usage;
 use crate::state::outbox::Outbox;
 use crate::stats::sessions::Ending;
@@ -25,37 +24,26 @@ impl Shard {
     /// Expires idle sessions, queued frames and fragments. Returns whether more sessions are already due.
     pub fn expire(&mut self, out: &mut impl Outbox) -> bool {
         let now = self.env.now;
-        let forgotten_at = self.state.usage_reset_at;
-        let ShardState {
-            table,
-            ended_sessions,
-            ..
-        } = &mut self.state;
+        let reset_at = self.state.usage_reset_at;
+        let (table, ended) = (&mut self.state.table, &mut self.state.ended_sessions);
         // A draining node does not see the packets that the new active node forwards, so it expires no sessions.
-        let parts = &self.env.roles;
-        let is_leaving = parts.any(|it| matches!(it, ForwardingState::Draining(_)));
-        let more = !is_leaving
-            && table.expire_with(
-                now,
-                TIMERS_PER_ITERATION,
-                ended_sessions,
-                |session| {
-                    let directions = [Direction::Forward, Direction::Reverse];
-                    let seen =
-                        directions.map(|it| fast_path_usage(&*out, session, it).last_packet_at);
-                    // A generation change may have erased the fast path's timestamp of either direction.
-                    seen.into_iter().flatten().chain([forgotten_at]).max()
-                },
-                |session| self.env.log_session_end(session, None, &*out),
-            );
+        let roles = &self.env.roles;
+        let is_draining = roles.any(|it| matches!(it, ForwardingState::Draining(_)));
+        let last_packet_at = |session: &Session| {
+            let directions = [Direction::Forward, Direction::Reverse];
+            let seen = directions.map(|it| fast_path_usage(&*out, session, it).last_packet_at);
+            // A generation change may have erased the fast path's timestamp of either direction.
+            seen.into_iter().flatten().chain([reset_at]).max()
+        };
+        let log_end = |session: &Session| self.env.log_session_end(session, None, &*out);
+        let more = !is_draining
+            && table.expire_with(now, TIMERS_PER_ITERATION, ended, last_packet_at, log_end);
         self.state.evict_offloaded(out);
         for record in &self.state.ended_sessions {
             self.env
                 .count_session_end(record, Ending::of_expired(record));
         }
-        self.env
-            .shared
-            .release_nat_state(&mut self.state.ended_sessions, now);
+        self.state.release_ended(&self.env);
         for (neighbor, held) in self.state.awaiting_neighbor.expire(now) {
             self.fail_held_frame(neighbor, held, out);
         }
@@ -81,24 +69,19 @@ impl Shard {
     }
 
     fn expire_fragments(&mut self) {
-        let state = &mut self.state;
-        let counters = &self.env.counters;
-        let held = &mut state.held_fragments;
-        state
-            .fragments
-            .expire(self.env.now, |datagram: FragmentKey| {
-                for _ in held.take(&datagram) {
-                    counters.drops.count(DropReason::FragmentWithoutFirst);
-                }
-            });
+        let (counters, held) = (&self.env.counters, &mut self.state.held_fragments);
+        let fragments = &mut self.state.fragments;
+        fragments.expire(self.env.now, |datagram: FragmentKey| {
+            for _ in held.take(&datagram) {
+                counters.drops.count(DropReason::FragmentWithoutFirst);
+            }
+        });
     }
 
     /// Passes each NAT address that is low on ports to `offer`. Addresses for which it returns `false` are kept for the
     /// next call.
     pub fn report_low_nat_ports(&mut self, mut offer: impl FnMut(std::net::IpAddr) -> bool) {
-        self.state
-            .low_port_addresses
-            .retain(|address| !offer(*address));
+        self.state.low_port_addresses.retain(|it| !offer(*it));
     }
 
     /// The next time at which [`Shard::expire`] must run, apart from the regular tick.

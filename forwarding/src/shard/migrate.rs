@@ -1,10 +1,10 @@
 //! Moves sessions between shards when the number of workers changes.
 //!
 //! ```text
-//!  Steering::begin_resharding ─► each shard starts a new table and drains the old one
+//!  Steering::start_resharding ─► each shard starts a new table and drains the old one
 //!     on demand:      owner ── packet ──► previous owner ── session, packet ──► owner
 //!     in background:                      previous owner ── sessions ─────────► owner
-//!  old tables empty, nothing in flight ─► Steering::settle
+//!  old tables empty, nothing in flight ─► Steering::finish_resharding
 //! ```
 //!
 //! Sessions and frames between two shards stay in order, so a packet that returns without a session
@@ -55,16 +55,11 @@ impl Shard {
         if env.shared.migrations_in_flight.load(Ordering::Relaxed) >= state.shard_count {
             return true;
         }
-        let by_owner = state
-            .migration
-            .take_batch(&env.shared.steering, state.shard_count);
+        let steering = &env.shared.steering;
+        let by_owner = state.migration.take_batch(steering, state.shard_count);
         for (owner, sessions) in by_owner.into_iter().enumerate() {
-            if !sessions.is_empty()
-                && let Err(refused) = state.send_sessions(ShardIndex(owner), sessions, env, out)
-            {
-                state
-                    .migration
-                    .requeue_sessions(refused, env.now, &mut state.ended_sessions);
+            if !sessions.is_empty() {
+                state.send_sessions(ShardIndex(owner), sessions, env, out);
             }
         }
         self.update_session_gauges();

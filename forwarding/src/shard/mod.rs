@@ -160,8 +160,7 @@ impl Shard {
 
     /// The port index of `interface` in the running configuration.
     pub(crate) fn port_of(&self, interface: Giid) -> Option<PortIndex> {
-        let found = self.env.topology.by_giid(interface)?;
-        Some(found.port)
+        self.env.topology.by_giid(interface).map(|it| it.port)
     }
 
     /// Handles a failed neighbour resolution: queued frames are rerouted, or dropped with an ICMP error.
@@ -215,12 +214,7 @@ impl Shard {
         out: &mut impl Outbox,
     ) -> Result<Outcome, DropReason> {
         let (ingress, frame) = (input.ingress, input.frame);
-        let result = self.pipeline(out).run(InputFrame {
-            ingress,
-            frame,
-            offload: input.offload,
-            stage: input.stage,
-        });
+        let result = self.pipeline(out).run(InputFrame { frame, ..input });
         self.state.evict_offloaded(out);
         if let Err(reason) = result {
             self.env.counters.drops.count(reason);
@@ -233,7 +227,7 @@ impl Shard {
     /// decrements the TTL and a held frame is released only once.
     pub(crate) fn drain_follow_ups(&mut self, out: &mut impl Outbox) {
         while let Some(mut input) = self.state.follow_ups.pop_front() {
-            // Drops are counted in `run`; the result is not reported to the caller.
+            // Drops are counted in `run_pipeline`.
             let _counted = self.count_and_process(input.as_input(), out);
             self.env.shared.buffer_pool.recycle(input.frame);
         }
@@ -241,10 +235,8 @@ impl Shard {
 
     fn resume_resolved_frames(&mut self, out: &mut impl Outbox) {
         let Self { env, state } = self;
-        let known = state
-            .awaiting_neighbor
-            .take_resolved(|neighbor| env.neighbors.get(neighbor).is_some());
-        for held in known {
+        let is_known = |neighbor: &NeighborKey| env.neighbors.get(neighbor).is_some();
+        for held in state.awaiting_neighbor.take_resolved(is_known) {
             env.counters.frames_resumed.add(1);
             state.queue_follow_up(held, env.now);
         }
@@ -275,19 +267,18 @@ impl Shard {
             }
             pipeline.send_icmp_error(&packet, ErrorCause::AddressUnreachable);
         }
-        let drops = &self.env.counters.drops;
-        drops.count(DropReason::NeighborUnreachable);
-        self.env
-            .log_dropped_frame(held.ingress, &held.frame, DropReason::NeighborUnreachable);
+        let (env, reason) = (&self.env, DropReason::NeighborUnreachable);
+        env.counters.drops.count(reason);
+        env.log_dropped_frame(held.ingress, &held.frame, reason);
     }
 
     /// Applies this node's new role in each redundancy group, without touching any session.
-    fn change_roles(&mut self, parts: PerGroup<ForwardingState>) {
-        let before = std::mem::replace(&mut self.env.roles, parts);
+    fn change_roles(&mut self, roles: PerGroup<ForwardingState>) {
+        let before = std::mem::replace(&mut self.env.roles, roles);
         self.state.poll_until = self.env.now + expiry::SETTLE_TIME;
         let mut has_gained = false;
         for group in GroupId::ALL {
-            match (before[group].epoch(), parts[group].epoch()) {
+            match (before[group].epoch(), roles[group].epoch()) {
                 (then, now) if then == now => {}
                 (then, Some(epoch)) => {
                     if then.is_none() {
@@ -303,7 +294,7 @@ impl Shard {
         if has_gained && before.forwards_any() {
             self.state.revalidation.repeat_last_pass(self.env.now);
         }
-        if has_gained || !parts.forwards_any() {
+        if has_gained || !roles.forwards_any() {
             self.state.revalidation.discard_if_old(self.env.now);
             self.count_revalidation_backlog();
         }
@@ -322,9 +313,8 @@ impl Shard {
         let unmoved = self.state.migration.unmigrated_sessions();
         let sessions = self.state.table.len() + unmoved.map_or(0, SessionTable::len);
         counters.sessions.set(sessions as u64);
-        counters
-            .awaiting_neighbor
-            .set(self.state.awaiting_neighbor.len() as u64);
+        let waiting = self.state.awaiting_neighbor.len();
+        counters.awaiting_neighbor.set(waiting as u64);
         let digest = |table: &SessionTable| table.digest().total().sum;
         let sum = digest(&self.state.table).wrapping_add(unmoved.map_or(0, digest));
         counters.session_digest.set(sum);

@@ -6,7 +6,6 @@ use session::table::{InstallOutcome, Repair, RepairOutcome, Slot};
 use types::{Digest, DropReason, GroupId, SessionChange};
 
 use crate::shard::Shard;
-use crate::state::local::ShardState;
 use crate::state::nat_batch::NatBatch;
 use crate::state::outbox::Outbox;
 use crate::stats::sessions::Ending;
@@ -74,15 +73,11 @@ impl Shard {
         let now = self.env.now;
         let mut counts = RepairCounts::default();
         for repair in repairs {
-            let repaired = self
-                .state
-                .table
-                .repair(repair, now, &mut self.state.ended_sessions);
+            let ended = &mut self.state.ended_sessions;
+            let repaired = self.state.table.repair(repair, now, ended);
             counts.count(repaired);
             self.state.evict_offloaded(out);
-            self.env
-                .shared
-                .release_nat_state(&mut self.state.ended_sessions, now);
+            self.state.release_ended(&self.env);
             if let RepairOutcome::Added(slot) = repaired
                 && let Some(session) = self.state.table.get(slot)
             {
@@ -109,15 +104,11 @@ impl Shard {
         let (forwards, mut unchecked) = (self.env.roles.forwards_any(), Vec::new());
         let mut ahead = changes.chunks(PREFETCH_BATCH);
         for (number, change) in changes.iter().enumerate() {
+            let table = &mut self.state.table;
             if number % PREFETCH_BATCH == 0 {
-                self.state
-                    .table
-                    .prefetch_changes(ahead.next().unwrap_or_default());
+                table.prefetch_changes(ahead.next().unwrap_or_default());
             }
-            let installed = self
-                .state
-                .table
-                .install(change, now, &mut self.state.ended_sessions);
+            let installed = table.install(change, now, &mut self.state.ended_sessions);
             // Evict before offloading, because a new session may have the keys of one that has ended.
             self.state.evict_offloaded(out);
             if let InstallOutcome::Added(slot) | InstallOutcome::Updated(slot) = installed {
@@ -149,11 +140,9 @@ impl Shard {
         }
         let collisions = self.state.table.nat_collisions() - collisions;
         let moves_in = self.state.table.transfers_in() - moves_in;
-        let counters = &self.env.counters;
+        let (counters, session_stats) = (&self.env.counters, &self.env.counters.session_stats);
         counters.nat_collisions.add(collisions);
-        counters
-            .session_stats
-            .count_ended(Ending::Failover, collisions);
+        session_stats.count_ended(Ending::Failover, collisions);
         counters.sessions_moved_in.add(moves_in);
         counters.changes_installed.add(changes.len() as u64);
         self.update_session_gauges();
@@ -173,9 +162,7 @@ impl Shard {
         &mut self,
         offer: impl FnMut(Vec<SessionChange>) -> Result<(), Vec<SessionChange>>,
     ) {
-        let ShardState {
-            replication, table, ..
-        } = &mut self.state;
+        let (replication, table) = (&mut self.state.replication, &mut self.state.table);
         if !replication.publish(table, self.env.topology.plan.node, offer) {
             self.env.counters.replication_refused.add(1);
         }

@@ -63,11 +63,8 @@ impl Shard {
         // Migrating sessions are revalidated by their new shard.
         let waits = !self.env.roles.forwards_any() || self.env.shared.steering.is_migrating();
         let due = self.state.revalidation.resume_at().filter(|_| !waits)?;
-        let closed = self
-            .state
-            .svr
-            .move_window
-            .closed_until(self.state.shard_count);
+        let window = &self.state.svr.move_window;
+        let closed = window.closed_until(self.state.shard_count);
         closed.max(Some(due))
     }
 
@@ -81,25 +78,21 @@ impl Shard {
         let slots = self.state.revalidation.next_slots(slot_count);
         let until = slots.end;
         let mut pipeline = self.pipeline(out);
-        let pause = |index| match pipeline
-            .state
-            .table
-            .slot_at(index)
-            .map(|slot| pipeline.revalidate_session(slot))
-        {
-            None | Some(RevalidationResult::Unchanged) => Duration::ZERO,
-            Some(
-                RevalidationResult::Rerouted(_)
-                | RevalidationResult::Ended
-                | RevalidationResult::Aborted,
-            ) => PAUSE_PER_MODIFICATION,
-            Some(RevalidationResult::WaypointsChanged) => PAUSE_PER_PATH_MOVE,
+        let results = slots.filter_map(|index| {
+            let slot = pipeline.state.table.slot_at(index)?;
+            Some(pipeline.revalidate_session(slot))
+        });
+        let pause = |result| match result {
+            RevalidationResult::Unchanged => Duration::ZERO,
+            RevalidationResult::Rerouted(_)
+            | RevalidationResult::Ended
+            | RevalidationResult::Aborted => PAUSE_PER_MODIFICATION,
+            RevalidationResult::WaypointsChanged => PAUSE_PER_PATH_MOVE,
         };
-        let pause: Duration = slots.map(pause).sum();
+        let pause: Duration = results.map(pause).sum();
         self.state.evict_offloaded(out);
-        self.state
-            .revalidation
-            .advance(until, slot_count, now, pause);
+        let revalidation = &mut self.state.revalidation;
+        revalidation.advance(until, slot_count, now, pause);
         self.count_revalidation_backlog();
         self.update_session_gauges();
         until < slot_count && pause.is_zero()

@@ -100,15 +100,11 @@ impl Shard {
     /// When the next SVR timer is due.
     pub(crate) fn svr_deadline(&self) -> Option<Instant> {
         let svr = &self.state.svr;
-        let paths = svr
-            .path_machines
-            .iter()
-            .filter_map(|(it, _)| it.next_deadline());
-        let watch = svr.monitor_cursor.map(|(_, due)| due);
-        paths
-            .chain(watch)
-            .chain(svr.reorder_queue.next_deadline())
-            .min()
+        let machines = svr.path_machines.iter();
+        let paths = machines.filter_map(|(it, _)| it.next_deadline());
+        let monitor = svr.monitor_cursor.map(|(_, due)| due);
+        let reorder = svr.reorder_queue.next_deadline();
+        paths.chain(monitor).chain(reorder).min()
     }
 }
 
@@ -117,7 +113,5 @@ fn idle_scan_interval(peers: &Peers) -> Option<Duration> {
     if !peers.paths.is_empty() && peers.plan.recovery.inactivity_timeout().is_some() {
         return Some(MONITOR_INTERVAL);
     }
-    peers
-        .min_keepalive()
-        .map(|interval| MONITOR_INTERVAL.max(interval / 10))
+    Some(MONITOR_INTERVAL.max(peers.min_keepalive()? / 10))
 }

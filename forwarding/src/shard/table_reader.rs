@@ -44,9 +44,8 @@ impl TableReader<'_> {
     /// Returns one chunk of the session list, starting at slot `from`, and the start of the next chunk.
     pub fn list_chunk(&self, from: u32) -> (Vec<SessionRow>, Option<u32>) {
         let table = &self.0.table;
-        let until = from
-            .saturating_add(LIST_CHUNK_SLOTS)
-            .min(table.slot_count());
+        let slot_count = table.slot_count();
+        let until = from.saturating_add(LIST_CHUNK_SLOTS).min(slot_count);
         let slots = (from..until).filter_map(|index| table.slot_at(index));
         let listed = |slot| {
             let session = table.get(slot)?;
@@ -61,10 +60,8 @@ impl TableReader<'_> {
                 bandwidth_bps: table.bandwidth_bps(slot),
             })
         };
-        (
-            slots.filter_map(listed).collect(),
-            (until < table.slot_count()).then_some(until),
-        )
+        let next = (until < slot_count).then_some(until);
+        (slots.filter_map(listed).collect(), next)
     }
 
     /// The traffic counters, including the fast path's, of each of `sessions` that is in this shard.

@@ -100,9 +100,8 @@ impl FlowKeyAliases {
 
     fn bucket_and_stripe(&self, key: &FlowKey) -> Option<(&AtomicU32, &Stripe)> {
         let hash = usize::try_from(self.hasher.hash_one(key) >> 32).ok()?;
-        self.bucket_counts
-            .get(hash % HASH_BUCKET_COUNT)
-            .zip(self.stripes.get(hash % LOCK_STRIPE_COUNT))
+        let bucket = self.bucket_counts.get(hash % HASH_BUCKET_COUNT);
+        bucket.zip(self.stripes.get(hash % LOCK_STRIPE_COUNT))
     }
 }
 

@@ -1,11 +1,8 @@
 //! The read-only context of one batch of packets.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
-use types::{
-    DropReason, FlowKey, ForwardingState, Giid, Hop, Instant, MacAddr, PerGroup, SessionRecord,
-};
+use types::{DropReason, ForwardingState, Hop, Instant, MacAddr, PerGroup, SessionRecord};
 
 use crate::model::plan::{Interface, PortIndex, Topology};
 use crate::model::routing::Routing;
@@ -25,9 +22,9 @@ pub struct BatchContext {
     pub now: Instant,
     /// The wall clock, in milliseconds of Unix time, for records and signatures.
     pub unix_ms: u64,
-    /// This node's role in each redundancy group, read from the epoch fences.
+    /// This node's role in each redundancy group: active, draining or standby.
     pub roles: PerGroup<ForwardingState>,
-    /// The configuration generation with which flows are offloaded; `None` without a fast path.
+    /// The fast path's generation (a counter whose change invalidates all offloaded flows); `None` without a fast path.
     pub generation: Option<u16>,
 }
 
@@ -42,26 +39,14 @@ pub(crate) struct BatchEnv {
     pub(crate) peers: Arc<Peers>,
     pub(crate) counters: Arc<WorkerCounters>,
     pub(crate) recorded: RecordSelection,
-    /// This node's role in each redundancy group.
     pub(crate) roles: PerGroup<ForwardingState>,
-    /// The configuration generation with which flows are offloaded; `None` without a fast path.
+    /// See [`BatchContext::generation`].
     pub(crate) generation: Option<u16>,
     pub(crate) now: Instant,
     pub(crate) unix_ms: u64,
 }
 
 impl BatchEnv {
-    /// The next hop of the flow `key` towards `destination`, on an interface for which `is_allowed` is true.
-    pub(crate) fn route(
-        &self,
-        destination: IpAddr,
-        key: &FlowKey,
-        is_allowed: impl Fn(Giid) -> bool,
-    ) -> Option<Hop> {
-        self.routing
-            .next_hop(&self.topology.plan.fib, destination, key, is_allowed)
-    }
-
     pub(crate) fn egress_of(&self, hop: Hop) -> Result<&Interface, DropReason> {
         let egress = self.topology.by_giid(hop.interface);
         egress.ok_or(DropReason::NoRoute)

@@ -3,30 +3,22 @@
 use ahash::HashMap;
 use session::FragmentKey;
 
-use crate::model::plan::PortIndex;
+use crate::state::unresolved::UnresolvedFrame;
 
 /// The maximum number of held fragments per datagram. A 64 KiB datagram has 45 fragments at an MTU of 1500.
 const MAX_HELD_PER_DATAGRAM: usize = 48;
-/// The maximum number of held fragments per shard.
-const MAX_HELD_FRAGMENTS: usize = 1024;
-
-/// An unmodified fragment that waits for its datagram's first fragment.
-#[derive(Debug)]
-pub(crate) struct HeldFragment {
-    pub ingress: PortIndex,
-    pub frame: Vec<u8>,
-}
+const MAX_HELD_PER_SHARD: usize = 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct HeldFragments {
-    datagrams: HashMap<FragmentKey, Vec<HeldFragment>>,
+    datagrams: HashMap<FragmentKey, Vec<UnresolvedFrame>>,
     count: usize,
 }
 
 impl HeldFragments {
     /// Stores a fragment until its datagram's first fragment arrives. Returns `false` if a limit is reached.
-    pub(crate) fn hold(&mut self, datagram: FragmentKey, fragment: HeldFragment) -> bool {
-        if self.count >= MAX_HELD_FRAGMENTS {
+    pub(crate) fn hold(&mut self, datagram: FragmentKey, fragment: UnresolvedFrame) -> bool {
+        if self.count >= MAX_HELD_PER_SHARD {
             return false;
         }
         let waiting = self.datagrams.entry(datagram).or_default();
@@ -38,12 +30,12 @@ impl HeldFragments {
         true
     }
 
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut HeldFragment> {
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut UnresolvedFrame> {
         self.datagrams.values_mut().flatten()
     }
 
     /// Removes and returns the fragments of a datagram, in arrival order.
-    pub(crate) fn take(&mut self, datagram: &FragmentKey) -> Vec<HeldFragment> {
+    pub(crate) fn take(&mut self, datagram: &FragmentKey) -> Vec<UnresolvedFrame> {
         let taken = self.datagrams.remove(datagram).unwrap_or_default();
         self.count -= taken.len();
         taken
@@ -55,6 +47,9 @@ mod tests {
     use types::Protocol;
 
     use super::*;
+    use crate::io::port::Offload;
+    use crate::model::plan::PortIndex;
+    use crate::state::outbox::PipelineStage;
 
     #[test]
     fn held_fragments_are_bounded_and_released_in_arrival_order() {
@@ -64,9 +59,11 @@ mod tests {
             id,
             protocol: Protocol::UDP,
         };
-        let fragment = |mark| HeldFragment {
+        let fragment = |mark| UnresolvedFrame {
             ingress: PortIndex(0),
             frame: vec![mark],
+            offload: Offload::None,
+            stage: PipelineStage::Fragment,
         };
         let mut held = HeldFragments::default();
         let kept = (0..100).filter(|mark| held.hold(datagram(1), fragment(*mark)));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ahash::RandomState;
 use session::table::{MigratingSession, SessionTable};
 use session::{FragmentLimits, FragmentTracker, SessionIdGenerator};
-use types::{Epoch, Instant, PerGroup, Rate, SessionRecord, TokenBucket};
+use types::{DropReason, Epoch, Instant, PerGroup, Rate, SessionRecord, TokenBucket};
 
 use crate::model::plan::Plan;
 use crate::state::env::BatchEnv;
@@ -35,10 +35,8 @@ const FRAGMENT_LIMITS: FragmentLimits = FragmentLimits {
 
 /// The progress of the table scan that exports a session record for each session after a takeover.
 pub(crate) struct TakeoverScan {
-    /// The time of the takeover, in Unix milliseconds.
     pub(crate) takeover_unix_ms: u64,
     pub(crate) next_step_at: Instant,
-    /// The next session table slot to scan.
     pub(crate) next_slot: u32,
 }
 
@@ -49,7 +47,7 @@ pub(crate) struct ShardState {
     pub(crate) shard_count: usize,
     pub(crate) revalidation: Revalidation,
     pub(crate) takeover_scans: PerGroup<Option<TakeoverScan>>,
-    /// When a new configuration generation last reset the fast path's last-seen times.
+    /// When all offloaded flows were last invalidated, which erased their last-packet times.
     pub(crate) usage_reset_at: Instant,
     pub(crate) migration: Migration,
     pub(crate) fragments: FragmentTracker,
@@ -85,20 +83,28 @@ pub(crate) struct ShardState {
 
 impl ShardState {
     /// Applies the rate limit for ICMP errors and similar replies, and returns whether one may be sent now (RFC 1812
-    /// §4.3.2.8, RFC 4443 §2.4 (f)).
-    pub(crate) fn may_send_error(&mut self, now: Instant) -> bool {
-        self.icmp_limiter.take(ICMP_ERROR_RATE, now)
+    /// §4.3.2.8, RFC 4443 §2.4 (f)). Counts a drop if not.
+    pub(crate) fn may_send_error(&mut self, env: &BatchEnv) -> bool {
+        let is_allowed = self.icmp_limiter.take(ICMP_ERROR_RATE, env.now);
+        if !is_allowed {
+            env.counters.drops.count(DropReason::IcmpRateLimited);
+        }
+        is_allowed
+    }
+
+    /// Releases the NAT ports and steering aliases of `ended_sessions`, and empties that list.
+    pub(crate) fn release_ended(&mut self, env: &BatchEnv) {
+        let ended = &mut self.ended_sessions;
+        env.shared.release_nat_state(ended, env.now);
     }
 
     pub(crate) fn new(index: ShardIndex, shared: &SharedState, plan: &Plan) -> Self {
         let shard_count = shared.steering.shard_count();
         let salt = plan.seed ^ (index.0 as u64).rotate_left(32);
         let hasher = |number| RandomState::with_seeds(salt, number, plan.seed, number ^ 0x5eed);
+        let max_sessions = shard_limit(plan.limits.max_sessions, shard_count);
         Self {
-            table: SessionTable::new(
-                shard_limit(plan.limits.max_sessions, shard_count),
-                hasher(1),
-            ),
+            table: SessionTable::new(max_sessions, hasher(1)),
             shard_count,
             revalidation: Revalidation::default(),
             takeover_scans: PerGroup::default(),
@@ -126,20 +132,25 @@ impl ShardState {
         }
     }
 
-    /// Sends migrating sessions to the shard `owner`, which may be this one. Returns the sessions if that shard's queue
-    /// is full.
+    /// Sends migrating sessions to the shard `owner`, which may be this one. If that shard's queue is full, puts
+    /// them back into the old table and returns `false`.
     pub(crate) fn send_sessions(
         &mut self,
         owner: ShardIndex,
         sessions: Vec<MigratingSession>,
         env: &BatchEnv,
         out: &mut impl Outbox,
-    ) -> Result<(), Vec<MigratingSession>> {
+    ) -> bool {
         if owner == env.index {
             self.accept_migrated(sessions, env, out);
-            return Ok(());
+            return true;
         }
-        out.hand_over_sessions(owner, sessions)
+        let Err(refused) = out.hand_over_sessions(owner, sessions) else {
+            return true;
+        };
+        self.migration
+            .requeue_sessions(refused, env.now, &mut self.ended_sessions);
+        false
     }
 
     pub(crate) fn accept_migrated(
@@ -153,8 +164,7 @@ impl ShardState {
                 .insert_migrated(session, env.now, &mut self.ended_sessions);
         }
         self.evict_offloaded(out);
-        env.shared
-            .release_nat_state(&mut self.ended_sessions, env.now);
+        self.release_ended(env);
     }
 
     /// Queues a frame to be run through the pipeline after the current one.

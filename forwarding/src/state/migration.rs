@@ -92,9 +92,7 @@ impl Migration {
 
     /// Ends the migration and returns the old table, once that is empty.
     pub(crate) fn finish(&mut self) -> Option<SessionTable> {
-        let old_table = self
-            .old_table
-            .take_if(|old_table| old_table.table.is_empty());
-        old_table.map(|old_table| old_table.table)
+        let drained = self.old_table.take_if(|it| it.table.is_empty());
+        drained.map(|it| it.table)
     }
 }

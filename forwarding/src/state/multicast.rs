@@ -35,9 +35,8 @@ impl MulticastState {
         let period = now.as_nanos() / SAMPLE_INTERVAL_NS;
         let stream = (interface, packet.src, packet.dst, period);
         let tag = self.hasher.hash_one(stream);
-        let slot = usize::try_from(tag % SAMPLE_SLOTS)
-            .ok()
-            .and_then(|it| self.sampled_stream_tags.get(it));
+        let index = usize::try_from(tag % SAMPLE_SLOTS).ok();
+        let slot = index.and_then(|it| self.sampled_stream_tags.get(it));
         slot.is_some_and(|it| it.swap(tag, Ordering::Relaxed) != tag)
     }
 }

@@ -82,12 +82,11 @@ pub(crate) fn fast_path_usage(
 }
 
 pub(crate) fn peer_waypoint_address(session: &Session, direction: Direction) -> Option<IpAddr> {
-    session
-        .goes_to_peer(direction)
-        .then(|| session.outgoing_key(direction).dst.ip)
+    let goes_to_peer = session.goes_to_peer(direction);
+    goes_to_peer.then(|| session.outgoing_key(direction).dst.ip)
 }
 
-/// The redundancy groups whose epoch fences must be open for one direction of a session.
+/// The redundancy groups for which this node must be forwarding, for the fast path to carry one direction of a session.
 pub(crate) fn required_groups(
     env: &BatchEnv,
     session: &Session,

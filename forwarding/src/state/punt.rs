@@ -159,13 +159,12 @@ impl PuntPath {
     ) -> Result<(), DropReason> {
         let (per_second, burst) = service.rate_and_burst();
         let mut buckets = self.buckets.lock();
-        let bucket = buckets
-            .entry((service, class, interface.giid))
-            .or_insert_with(|| PuntRateLimiter {
-                rate: Rate::per_second(per_second, burst),
-                tokens: TokenBucket::default(),
-                next_warning_at: now,
-            });
+        let entry = buckets.entry((service, class, interface.giid));
+        let bucket = entry.or_insert_with(|| PuntRateLimiter {
+            rate: Rate::per_second(per_second, burst),
+            tokens: TokenBucket::default(),
+            next_warning_at: now,
+        });
         if bucket.tokens.take(bucket.rate, now) {
             return Ok(());
         }

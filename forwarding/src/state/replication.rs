@@ -3,7 +3,6 @@
 use session::table::{OwnerStamp, SessionTable};
 use types::{Epoch, GroupId, NodeId, PerGroup, SessionChange};
 
-/// The maximum number of changes in one replication batch.
 pub(crate) const MAX_BATCH_CHANGES: usize = 1024;
 
 /// The outbound replication state of one shard.
@@ -16,7 +15,6 @@ pub(crate) struct Replication {
 }
 
 impl Replication {
-    /// Records that this node became active for `group`.
     pub(crate) fn activate(&mut self, group: GroupId, epoch: Epoch) {
         self.last_epochs[group] = Some(epoch);
     }

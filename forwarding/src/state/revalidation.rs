@@ -34,7 +34,6 @@ struct RevalidationPass {
     started_at: Instant,
     /// The first slot that has not been checked.
     next_slot: u32,
-    /// When the scan continues.
     resume_at: Instant,
     /// Whether routes changed during this pass, so that another pass must follow.
     is_outdated: bool,
@@ -77,9 +76,7 @@ impl Revalidation {
     /// Restarts the last revalidation pass, because it skipped the sessions of a redundancy group that has since become
     /// active on this node.
     pub(crate) fn repeat_last_pass(&mut self, now: Instant) {
-        self.current_pass = self
-            .changed_at
-            .map(|started_at| RevalidationPass::new(started_at, now));
+        self.current_pass = self.changed_at.map(|at| RevalidationPass::new(at, now));
     }
 
     /// On a role change, discards a revalidation pass caused by route changes if the previously active node has had
@@ -97,7 +94,6 @@ impl Revalidation {
             .is_some_and(|pass| slot.index() >= pass.next_slot)
     }
 
-    /// The number of unchecked slots in the table.
     pub(crate) fn unchecked_slots(&self, slot_count: u32) -> u32 {
         self.current_pass
             .map_or(0, |pass| slot_count.saturating_sub(pass.next_slot))

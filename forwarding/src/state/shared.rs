@@ -41,7 +41,6 @@ pub struct SharedState {
     pub routing: ArcSwap<Routing>,
     /// The multicast FIB.
     pub multicast: MulticastState,
-    /// Which kinds of session records are exported.
     pub(crate) record_selection: ArcSwap<RecordSelection>,
     /// The SVR peer paths, as last published by shard 0.
     pub peers: ArcSwap<Peers>,
@@ -54,24 +53,19 @@ pub struct SharedState {
     pub(crate) inherited_peers: InheritedPeers,
     /// Subscribers and rate limits of local services.
     pub punt: Arc<PuntPath>,
-    /// The queues of FRR's punt interfaces.
     pub(crate) punt_queues: ArcSwap<BTreeMap<Giid, PuntQueue>>,
     /// The interfaces on which the standby peer has a verified link, as set by
     /// [`crate::FabricHandle::set_peer_verified`].
     pub peer_verified_interfaces: Mutex<Vec<Giid>>,
-    /// Probed gateways that do not reply.
     pub(crate) unresponsive_gateways: Mutex<std::collections::BTreeSet<types::Hop>>,
     /// Probed gateways that answered their last probe.
     pub(crate) responsive_gateways: Mutex<std::collections::BTreeSet<types::Hop>>,
-    /// The reachability probes of service paths.
     pub(crate) path_probes: Mutex<crate::neighbors::path_probes::PathProbes>,
     /// The unanswered requests of ping and traceroute.
     pub(crate) pending_echoes: Mutex<PendingEchoes>,
-    /// The tap of the running packet capture, if any.
     pub(crate) capture_tap: ArcSwapOption<Tap>,
     /// Reusable buffers for frames that are handed between workers.
     pub buffer_pool: BufferPool,
-    /// Other hosts that claim the router's addresses.
     pub(crate) address_conflicts: Mutex<AddressConflicts>,
     /// For each redundancy group, the highest epoch whose first forwarded packet has been reported.
     first_packet_epoch: PerGroup<AtomicU64>,
@@ -83,7 +77,6 @@ pub struct SharedState {
     pub(crate) fabric: Arc<Fabric>,
     /// Packet sockets and `AF_XDP` ports that are no longer used, and wait to be closed.
     pub(crate) retired_ports: Mutex<Vec<Box<dyn Port>>>,
-    /// The number of shards created since startup.
     shards_created: AtomicU16,
     /// Set while the number of workers changes. Replicated sessions are not installed meanwhile.
     is_resharding: AtomicBool,

@@ -96,21 +96,21 @@ impl Steering {
     }
 
     /// The shard that owns the flow `key`.
-    pub fn owner_shard(&self, key: &FlowKey, arrival: SteeringMode) -> ShardIndex {
-        self.select_shard(self.shard_counts().0, key, arrival)
+    pub fn owner_shard(&self, key: &FlowKey, mode: SteeringMode) -> ShardIndex {
+        self.select_shard(self.shard_counts().0, key, mode)
     }
 
     /// During a migration, the flow's previous shard, which may still have its session.
-    pub fn previous_shard(&self, key: &FlowKey, arrival: SteeringMode) -> Option<ShardIndex> {
+    pub fn previous_shard(&self, key: &FlowKey, mode: SteeringMode) -> Option<ShardIndex> {
         let (_, former) = self.shard_counts();
-        (former > 0).then(|| self.select_shard(former, key, arrival))
+        (former > 0).then(|| self.select_shard(former, key, mode))
     }
 
-    fn select_shard(&self, shards: u64, key: &FlowKey, arrival: SteeringMode) -> ShardIndex {
+    fn select_shard(&self, shards: u64, key: &FlowKey, mode: SteeringMode) -> ShardIndex {
         if shards == 1 {
             return ShardIndex(0);
         }
-        let bucket = match arrival {
+        let bucket = match mode {
             SteeringMode::Inside => HashBucket::of(key),
             SteeringMode::Outside => {
                 HashBucket::between(key.src, self.inside_endpoint_of(key).unwrap_or(key.dst))

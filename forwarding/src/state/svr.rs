@@ -35,13 +35,11 @@ pub(crate) struct SvrState {
     pub(crate) initiator_ports: InitiatorPortAllocator,
     pub(crate) reorder_queue: ReorderQueue,
     pub(crate) move_window: MoveWindow,
-    /// The buffer in which an outgoing payload is built.
     pub(crate) payload_buffer: Vec<u8>,
     /// The buffer for decrypted metadata attributes.
     pub(crate) plaintext: Vec<u8>,
     /// The buffer for a frame before encryption or after decryption.
     pub(crate) plain_frame_buffer: Vec<u8>,
-    /// The buffer for an encrypted packet.
     pub(crate) ciphertext_buffer: Vec<u8>,
     pub(crate) inventory: SessionInventory,
     last_timestamp_us: u64,
@@ -81,11 +79,10 @@ impl SvrState {
         // The peer compares all shards' timestamps with those of the hellos, so they follow a backward clock step by at
         // most a second.
         let now_ms = env.now.as_nanos() / 1_000_000;
-        let lead_ms = env.shared.clock_lead_ms.load(Ordering::Relaxed);
+        let clock_lead = &env.shared.clock_lead_ms;
+        let lead_ms = clock_lead.load(Ordering::Relaxed);
         if env.unix_ms > now_ms + lead_ms {
-            env.shared
-                .clock_lead_ms
-                .fetch_max(env.unix_ms - now_ms, Ordering::Relaxed);
+            clock_lead.fetch_max(env.unix_ms - now_ms, Ordering::Relaxed);
         }
         let unix_ms = env.unix_ms.max((now_ms + lead_ms).saturating_sub(1_000));
         self.last_timestamp_us = (self.last_timestamp_us + 1).max(unix_ms.saturating_mul(1_000));
@@ -120,9 +117,8 @@ impl SvrState {
     /// Keeps the periodic scan of SVR sessions running for `MONITOR_HOLD_TIME`, because a session awaits a reply.
     pub(crate) fn keep_monitoring(&mut self, now: Instant) {
         self.monitor_until = now + MONITOR_HOLD_TIME;
-        let (_, due) = self
-            .monitor_cursor
-            .get_or_insert((0, now + MONITOR_INTERVAL));
-        *due = (*due).min(now + MONITOR_INTERVAL);
+        let latest = now + MONITOR_INTERVAL;
+        let (_, due) = self.monitor_cursor.get_or_insert((0, latest));
+        *due = (*due).min(latest);
     }
 }

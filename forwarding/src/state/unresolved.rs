@@ -15,7 +15,6 @@ use crate::model::plan::PortIndex;
 use crate::neighbors::table::NeighborKey;
 use crate::state::outbox::PipelineStage;
 
-/// The maximum number of queued frames per neighbour.
 const MAX_FRAMES_PER_NEIGHBOR: usize = 64;
 /// The maximum number of queued frames per shard.
 const MAX_QUEUED_FRAMES: usize = 2048;
@@ -54,28 +53,22 @@ impl ResolutionQueue {
         neighbor: NeighborKey,
         held: UnresolvedFrame,
         now: Instant,
-    ) -> Option<FirstForNeighbor> {
+    ) -> Option<bool> {
         if self.frame_count >= MAX_QUEUED_FRAMES {
             return None;
         }
-        let first = !self.neighbors.contains_key(&neighbor);
-        let queue = self
-            .neighbors
-            .entry(neighbor)
-            .or_insert_with(|| NeighborQueue {
-                frames: VecDeque::with_capacity(4),
-                expires_at: now + RESOLUTION_TIMEOUT,
-            });
+        let is_first = !self.neighbors.contains_key(&neighbor);
+        let entry = self.neighbors.entry(neighbor);
+        let queue = entry.or_insert_with(|| NeighborQueue {
+            frames: VecDeque::with_capacity(4),
+            expires_at: now + RESOLUTION_TIMEOUT,
+        });
         if queue.frames.len() >= MAX_FRAMES_PER_NEIGHBOR {
             return None;
         }
         queue.frames.push_back(held);
         self.frame_count += 1;
-        Some(if first {
-            FirstForNeighbor::Yes
-        } else {
-            FirstForNeighbor::No
-        })
+        Some(is_first)
     }
 
     /// Removes and returns the frames of all neighbours for which `is_known` is true.
@@ -97,7 +90,6 @@ impl ResolutionQueue {
         self.take_matching(|_, queue| queue.expires_at <= now)
     }
 
-    /// The neighbours that have queued frames.
     pub(crate) fn neighbors(&self) -> impl Iterator<Item = NeighborKey> + '_ {
         self.neighbors.keys().copied()
     }
@@ -109,9 +101,7 @@ impl ResolutionQueue {
     }
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut UnresolvedFrame> {
-        self.neighbors
-            .values_mut()
-            .flat_map(|queue| &mut queue.frames)
+        self.neighbors.values_mut().flat_map(|it| &mut it.frames)
     }
 
     pub(crate) const fn len(&self) -> usize {
@@ -126,26 +116,13 @@ impl ResolutionQueue {
         &mut self,
         wanted: impl Fn(&NeighborKey, &NeighborQueue) -> bool,
     ) -> Vec<(NeighborKey, UnresolvedFrame)> {
-        let queues = self
-            .neighbors
-            .extract_if(|neighbor, queue| wanted(neighbor, queue));
-        let taken: Vec<_> = queues
-            .flat_map(|(neighbor, queue)| {
-                queue.frames.into_iter().map(move |held| (neighbor, held))
-            })
-            .collect();
+        let mut taken = Vec::new();
+        for (neighbor, queue) in self.neighbors.extract_if(|key, queue| wanted(key, queue)) {
+            taken.extend(queue.frames.into_iter().map(|held| (neighbor, held)));
+        }
         self.frame_count -= taken.len();
         taken
     }
-}
-
-/// Whether a queued frame is the first for its neighbour.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum FirstForNeighbor {
-    /// Resolution has not been requested yet.
-    Yes,
-    /// Resolution is already in progress.
-    No,
 }
 
 #[cfg(test)]
@@ -178,17 +155,11 @@ mod tests {
     fn frames_are_released_in_order_once_their_neighbour_is_resolved() {
         let mut pending = ResolutionQueue::default();
         let now = Instant::START;
-        assert_eq!(
-            pending.hold(neighbor(1), frame_with_id(1), now),
-            Some(FirstForNeighbor::Yes)
-        );
-        assert_eq!(
-            pending.hold(neighbor(2), frame_with_id(2), now),
-            Some(FirstForNeighbor::Yes)
-        );
+        assert_eq!(pending.hold(neighbor(1), frame_with_id(1), now), Some(true));
+        assert_eq!(pending.hold(neighbor(2), frame_with_id(2), now), Some(true));
         assert_eq!(
             pending.hold(neighbor(1), frame_with_id(3), now),
-            Some(FirstForNeighbor::No)
+            Some(false)
         );
 
         let known = pending.take_resolved(|waiting| *waiting == neighbor(1));

@@ -108,7 +108,7 @@ pub(crate) struct FlowLog {
 pub struct WorkerCounters {
     /// Dropped packets, by reason.
     pub drops: DropCounters,
-    /// The worker's hit counts, recent drops and flow records. Readers hold the lock only for a copy or a swap.
+    /// Readers hold the lock only for a copy or a swap.
     pub(crate) flow_log: parking_lot::Mutex<FlowLog>,
     /// The number of frames processed, including those handed over by other workers.
     pub frames_processed: Counter,
@@ -165,7 +165,6 @@ pub struct WorkerCounters {
     pub plans_applied: Counter,
 }
 
-/// Converts a duration to nanoseconds, saturating at `u64::MAX`.
 pub(crate) fn saturating_nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }

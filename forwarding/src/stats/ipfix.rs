@@ -63,10 +63,8 @@ pub fn encode_templates(header: Header) -> Vec<u8> {
     for (is_ipv6, addresses) in [(false, IPV4_ADDRESS_FIELDS), (true, IPV6_ADDRESS_FIELDS)] {
         for (is_end, counters) in [(false, &[][..]), (true, FLOW_END_FIELDS)] {
             let fields = [COMMON_FIELDS, addresses, counters, NAME_FIELDS].concat();
-            let head = [
-                template_id(is_ipv6, is_end),
-                u16::try_from(fields.len()).unwrap_or_default(),
-            ];
+            let count = u16::try_from(fields.len()).unwrap_or_default();
+            let head = [template_id(is_ipv6, is_end), count];
             let pairs = [head].into_iter().chain(fields);
             out.extend(pairs.flatten().flat_map(u16::to_be_bytes));
         }
@@ -106,11 +104,8 @@ fn template_id(is_ipv6: bool, is_end: bool) -> u16 {
 fn begin_message(header: Header, capacity: usize) -> Vec<u8> {
     let mut out = Vec::with_capacity(capacity);
     write_id_and_length(&mut out, VERSION);
-    for field in [
-        header.unix_ms / 1_000,
-        header.sequence,
-        header.domain.into(),
-    ] {
+    let unix_s = header.unix_ms / 1_000;
+    for field in [unix_s, header.sequence, header.domain.into()] {
         let [_, _, _, _, low @ ..] = field.to_be_bytes();
         out.extend_from_slice(&low);
     }
@@ -134,11 +129,8 @@ fn patch_length(out: &mut [u8], start: usize) {
 
 fn write_record(out: &mut Vec<u8>, record: &FlowRecord) {
     let (key, nat) = (&record.key, &record.translated);
-    for field in [
-        record.session.map_or(0, SessionId::flow_id),
-        record.unix_ms,
-        record.opened_unix_ms,
-    ] {
+    let flow_id = record.session.map_or(0, SessionId::flow_id);
+    for field in [flow_id, record.unix_ms, record.opened_unix_ms] {
         out.extend_from_slice(&field.to_be_bytes());
     }
     let (firewall_event, nat_event) = match record.event {
@@ -150,14 +142,9 @@ fn write_record(out: &mut Vec<u8>, record: &FlowRecord) {
     let is_nat44 = key.src.ip.is_ipv4() && key != nat;
     let nat_event = if is_nat44 { nat_event } else { 0 };
     out.extend_from_slice(&[firewall_event, nat_event, key.protocol.0]);
-    for field in [
-        key.src.port,
-        key.dst.port,
-        nat.src.port,
-        nat.dst.port,
-        record.ingress.0,
-        record.egress.map_or(0, |it| it.0),
-    ] {
+    let ports = [key.src.port, key.dst.port, nat.src.port, nat.dst.port];
+    let interfaces = [record.ingress.0, record.egress.map_or(0, |it| it.0)];
+    for field in ports.into_iter().chain(interfaces) {
         out.extend_from_slice(&field.to_be_bytes());
     }
     for address in [&key.src.ip, &key.dst.ip, &nat.src.ip, &nat.dst.ip] {
@@ -174,20 +161,14 @@ fn write_record(out: &mut Vec<u8>, record: &FlowRecord) {
             Ending::Policy | Ending::Replaced | Ending::Failover | Ending::Deleted => 4,
             Ending::Evicted => 5,
         });
-        for field in [
-            forward.packets,
-            forward.bytes,
-            reverse.packets,
-            reverse.bytes,
-        ] {
-            out.extend_from_slice(&field.to_be_bytes());
+        for counts in [forward, reverse] {
+            out.extend_from_slice(&counts.packets.to_be_bytes());
+            out.extend_from_slice(&counts.bytes.to_be_bytes());
         }
     }
     for name in [&record.service, &record.tenant] {
         let name = name.as_ref().map_or("", Name::as_str).as_bytes();
-        let length = u8::try_from(name.len())
-            .unwrap_or(MAX_NAME_LEN)
-            .min(MAX_NAME_LEN);
+        let length = u8::try_from(name.len()).map_or(MAX_NAME_LEN, |it| it.min(MAX_NAME_LEN));
         out.push(length);
         out.extend_from_slice(name.get(..usize::from(length)).unwrap_or_default());
     }

@@ -155,10 +155,8 @@ impl SessionStats {
     /// Takes the latest setup samples of a refused and of an opened session, if there are new ones since the previous
     /// call.
     pub fn take_samples(&self) -> Vec<SetupSample> {
-        self.samples
-            .iter()
-            .filter_map(|it| it.try_lock()?.take())
-            .collect()
+        let samples = self.samples.iter();
+        samples.filter_map(|it| it.try_lock()?.take()).collect()
     }
 
     pub(crate) fn record_setup(&self, setup: UntimedSetup, now: Instant) {
@@ -168,12 +166,8 @@ impl SessionStats {
         }
         let is_sampled = !is_opened || self.opened.get().is_multiple_of(SETUPS_PER_SAMPLE);
         self.opened.add(is_opened.into());
-        if is_sampled
-            && let Some(mut slot) = self
-                .samples
-                .get(usize::from(is_opened))
-                .and_then(Mutex::try_lock)
-        {
+        let slot = self.samples.get(usize::from(is_opened));
+        if is_sampled && let Some(mut slot) = slot.and_then(Mutex::try_lock) {
             *slot = Some(SetupSample {
                 transport,
                 is_opened,

@@ -18,58 +18,36 @@ use crate::worker::reshard::ReshardStep;
 /// The capacity of a worker's command queue. Senders wait when it is full.
 pub(crate) const COMMAND_QUEUE_CAPACITY: usize = 256;
 
+/// Receives one chunk of a listing, and the table slot at which the next chunk starts.
+type ChunkReply<T> = oneshot::Sender<(Vec<T>, Option<u32>)>;
+
 /// A command from the data plane's control handle, or the neighbour actor, to a worker thread.
 pub(crate) enum Command {
-    /// Installs replicated session changes.
-    InstallSessions {
-        /// The replicated session changes, in Raft log order.
-        changes: Vec<SessionChange>,
-        /// When this node learned that Raft had committed the changes.
-        committed_at: Instant,
-    },
+    /// Installs replicated session changes, in Raft log order. Also holds when this node learned of their commit.
+    InstallSessions(Vec<SessionChange>, Instant),
     /// Applies a new compiled configuration and its layout of ports.
-    Reconfigure {
-        topology: Arc<Topology>,
-        ports: PortLayout,
-    },
+    Reconfigure(Arc<Topology>, PortLayout),
     /// Reports that the resolution of a neighbour has failed.
     NeighborFailed(NeighborKey),
-    /// Requests one chunk of the session list.
-    ListSessions {
-        /// The first table slot to scan.
-        from: u32,
-        /// Receives the rows and the start of the next chunk. A dropped receiver is not an error.
-        reply: oneshot::Sender<(Vec<SessionRow>, Option<u32>)>,
-    },
-    /// Requests the traffic counters of sessions.
-    ReadTraffic {
-        /// The sessions whose traffic counters are requested. Sessions of other workers are ignored.
-        sessions: Vec<SessionId>,
-        reply: oneshot::Sender<Vec<(SessionId, SessionTraffic)>>,
-    },
+    /// Requests the chunk of the session list that starts at this table slot.
+    ListSessions(u32, ChunkReply<SessionRow>),
+    /// Requests the traffic counters of the listed sessions. Sessions of other workers are ignored.
+    ReadTraffic(
+        Vec<SessionId>,
+        oneshot::Sender<Vec<(SessionId, SessionTraffic)>>,
+    ),
     /// Requests the worker's session counts, broken down by category.
-    SessionBreakdown {
-        reply: oneshot::Sender<Vec<SessionBreakdown>>,
-    },
+    SessionBreakdown(oneshot::Sender<Vec<SessionBreakdown>>),
     /// Requests the session table's digest and replication counters.
-    Digest { reply: oneshot::Sender<TableReport> },
-    /// Requests one chunk of the list of sessions in the digest shards `shards`, for a consistency audit.
-    AuditList {
-        shards: ShardSet,
-        /// The first table slot to scan.
-        from: u32,
-        /// Receives the entries and the start of the next chunk.
-        reply: oneshot::Sender<(Vec<AuditEntry>, Option<u32>)>,
-    },
+    Digest(oneshot::Sender<TableReport>),
+    /// Requests one chunk of the sessions in these digest shards, starting at this table slot, for a consistency audit.
+    AuditList(ShardSet, u32, ChunkReply<AuditEntry>),
     /// Evaluates how a flow's first packet would be handled, if this worker owns the flow.
     Trace(TraceQuery, oneshot::Sender<Option<Trace>>),
     /// Ends the listed sessions, if this worker has them and this node owns them.
     DeleteSessions(Vec<SessionId>, oneshot::Sender<SessionDeletion>),
     /// Repairs differences between the worker's session table and the sessions committed in Raft.
-    Repair {
-        repairs: Vec<Repair>,
-        reply: oneshot::Sender<RepairCounts>,
-    },
+    Repair(Vec<Repair>, oneshot::Sender<RepairCounts>),
     /// One step of changing the number of workers.
     ReshardStep(ReshardStep),
 }

@@ -15,7 +15,7 @@ use crate::state::outbox::QueuedFrame;
 
 /// The capacity of a worker's hand-over queue for frames. Further frames are dropped as `queue-full`.
 const FRAME_CAPACITY: usize = 4096;
-/// Extra capacity of a worker's hand-over queue, reserved for SVR hellos so that overload does not take a path down.
+/// Extra capacity of a worker's hand-over queue, for SVR hellos (BFD packets), so that overload takes no path down.
 const HELLO_RESERVE: u16 = 256;
 /// The minimum average interval between SVR hellos admitted to a full hand-over queue. Otherwise forged hellos could
 /// crowd out all other frames.
@@ -45,12 +45,10 @@ pub(crate) struct WorkerInbox {
 }
 
 impl WorkerInbox {
-    /// Creates the inbox for a worker that is about to be started.
     pub(crate) fn new() -> io::Result<Self> {
+        let capacity = FRAME_CAPACITY + usize::from(HELLO_RESERVE) + MIGRATION_RESERVE;
         Ok(Self {
-            queue: Arc::new(ArrayQueue::new(
-                FRAME_CAPACITY + usize::from(HELLO_RESERVE) + MIGRATION_RESERVE,
-            )),
+            queue: Arc::new(ArrayQueue::new(capacity)),
             hello_limiter: Arc::default(),
             waker: Waker::new()?,
         })

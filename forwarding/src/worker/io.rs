@@ -34,9 +34,7 @@ pub(crate) struct WorkerIo {
     pub(crate) counters: Arc<WorkerCounters>,
     pub(crate) now: Instant,
     pub(crate) first_forwarded: FirstPacketTracker,
-    /// A scratch buffer for fabric datagrams.
     pub(crate) fabric_buffer: Vec<u8>,
-    /// Writes flows to the fast path, if there is one.
     pub(crate) flow_installer: Option<FlowInstaller>,
     /// For each worker, whether it was handed frames since the last flush and must be woken.
     pub(crate) to_wake: Vec<bool>,
@@ -49,8 +47,7 @@ impl WorkerIo {
         self.now = now;
     }
 
-    /// The configuration generation with which flows are offloaded; `None` without a fast path.
-    pub(crate) fn generation(&self) -> Option<u16> {
+    pub(crate) fn fast_path_generation(&self) -> Option<u16> {
         self.shared.fast_path().map(FastPath::generation)
     }
 
@@ -76,16 +73,16 @@ impl WorkerIo {
         if let Some(installer) = &mut self.flow_installer {
             installer.flush();
         }
-        for (peer, wanted) in self.worker_inboxes.iter().zip(&mut self.to_wake) {
+        for (inbox, wanted) in self.worker_inboxes.iter().zip(&mut self.to_wake) {
             if std::mem::take(wanted) {
-                peer.waker.wake();
+                inbox.waker.wake();
             }
         }
     }
 
-    pub(crate) fn set_inboxes(&mut self, peers: Vec<WorkerInbox>) {
-        self.to_wake.resize(peers.len(), false);
-        self.worker_inboxes = peers;
+    pub(crate) fn set_inboxes(&mut self, inboxes: Vec<WorkerInbox>) {
+        self.to_wake.resize(inboxes.len(), false);
+        self.worker_inboxes = inboxes;
     }
 
     fn schedule_wakeup(&mut self, to: ShardIndex) {
@@ -127,8 +124,8 @@ impl Outbox for WorkerIo {
     }
 
     fn hand_over(&mut self, to: ShardIndex, input: &InputFrame<'_>) -> Result<(), QueueFull> {
-        let peer = self.worker_inboxes.get(to.0).ok_or(QueueFull)?;
-        if !peer.has_capacity(input.frame, self.now) {
+        let inbox = self.worker_inboxes.get(to.0).ok_or(QueueFull)?;
+        if !inbox.has_capacity(input.frame, self.now) {
             return Err(QueueFull);
         }
         let ingress = self.ports.interface(input.ingress).ok_or(QueueFull)?.giid;
@@ -139,7 +136,7 @@ impl Outbox for WorkerIo {
             stage: input.stage,
             queued_at: self.now,
         };
-        if let Err(refused) = peer.queue.push(HandOver::Frame(ingress, owned)) {
+        if let Err(refused) = inbox.queue.push(HandOver::Frame(ingress, owned)) {
             if let HandOver::Frame(_, refused) = refused {
                 self.shared.buffer_pool.recycle(refused.frame);
             }
@@ -158,10 +155,9 @@ impl Outbox for WorkerIo {
 
     fn punt(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> Result<(), QueueFull> {
         let punt_queues = self.shared.punt_queues.load();
-        let punt_port = punt_queues.get(&ingress).ok_or(QueueFull)?;
-        punt_port
-            .offer((frame.to_vec(), offload))
-            .map_err(|_| QueueFull)
+        let queue = punt_queues.get(&ingress).ok_or(QueueFull)?;
+        let queued = queue.offer((frame.to_vec(), offload));
+        queued.map_err(|_| QueueFull)
     }
 
     fn hand_over_sessions(
@@ -173,12 +169,12 @@ impl Outbox for WorkerIo {
         if let Some(installer) = &mut self.flow_installer {
             installer.flush();
         }
-        let Some(peer) = self.worker_inboxes.get(to.0) else {
+        let Some(inbox) = self.worker_inboxes.get(to.0) else {
             return Err(sessions);
         };
         let in_flight = &self.shared.migrations_in_flight;
         in_flight.fetch_add(1, Ordering::SeqCst);
-        match peer.queue.push(HandOver::Sessions(sessions)) {
+        match inbox.queue.push(HandOver::Sessions(sessions)) {
             Ok(()) => {
                 self.schedule_wakeup(to);
                 Ok(())
@@ -204,13 +200,13 @@ impl Outbox for WorkerIo {
     }
 
     fn wake_all_workers(&mut self) {
-        for peer in &self.worker_inboxes {
-            peer.waker.wake();
+        for inbox in &self.worker_inboxes {
+            inbox.waker.wake();
         }
     }
 
-    fn report_address_conflict(&mut self, claim: AddressConflict) {
-        self.shared.address_conflicts.lock().record(claim);
+    fn report_address_conflict(&mut self, conflict: AddressConflict) {
+        self.shared.address_conflicts.lock().record(conflict);
     }
 
     fn report_first_packet(&mut self, group: GroupId, epoch: Epoch) {
@@ -224,9 +220,8 @@ impl Outbox for WorkerIo {
     }
 
     fn is_offloaded(&self, entry: &FlowEntry) -> bool {
-        self.flow_installer
-            .as_ref()
-            .is_some_and(|it| it.is_offloaded(entry))
+        let installer = self.flow_installer.as_ref();
+        installer.is_some_and(|it| it.is_offloaded(entry))
     }
 
     fn evict_offloaded(&mut self, ingress: Giid, key: &FlowKey) {
@@ -253,8 +248,8 @@ impl Outbox for WorkerIo {
 
     fn offload_usage(&self, ingress: Giid, key: &FlowKey) -> OffloadUsage {
         let installer = self.flow_installer.as_ref();
-        installer.map_or_else(OffloadUsage::default, |installer| {
-            installer.offload_usage(ingress, key, self.now)
+        installer.map_or_else(OffloadUsage::default, |it| {
+            it.offload_usage(ingress, key, self.now)
         })
     }
 }

@@ -107,9 +107,8 @@ impl Worker {
     /// there was any work.
     pub(crate) fn run_iteration(&mut self) -> bool {
         let now = self.refresh_context();
-        self.io
-            .first_forwarded
-            .poll_fast_path(&self.epoch_gates, &self.io.shared, &self.clock);
+        let tracker = &mut self.io.first_forwarded;
+        tracker.poll_fast_path(&self.epoch_gates, &self.io.shared, &self.clock);
         let mut busy = self.process_commands();
         let before = self.shard.queued_first_packets();
         let mut frames = self.process_hand_overs();
@@ -134,9 +133,8 @@ impl Worker {
         self.report_events();
         if busy || self.shard.has_unrecorded_setups() {
             let end = self.clock.now();
-            self.io
-                .counters
-                .record_iteration(frames, end.saturating_since(now));
+            let spent = end.saturating_since(now);
+            self.io.counters.record_iteration(frames, spent);
             self.shard.record_setup_times(end);
         }
         busy
@@ -150,7 +148,7 @@ impl Worker {
             now,
             unix_ms: self.clock.unix_millis(),
             roles: self.epoch_gates.forwarding_states(),
-            generation: self.io.generation(),
+            generation: self.io.fast_path_generation(),
         };
         self.io.start_batch(now);
         self.shard.start_batch(context, &mut self.io);
@@ -170,48 +168,40 @@ impl Worker {
 
     fn handle_command(&mut self, command: Command) {
         match command {
-            Command::InstallSessions {
-                changes,
-                committed_at,
-            } => {
+            Command::InstallSessions(changes, committed_at) => {
                 self.shard.install(&changes, &mut self.io);
                 if self.install_lags.len() < MAX_LAG_SAMPLES {
                     self.install_lags
                         .push(self.clock.now().saturating_since(committed_at));
                 }
             }
-            Command::Reconfigure { topology, ports } => {
+            Command::Reconfigure(topology, ports) => {
                 self.io.flush();
-                self.io
-                    .shared
-                    .close_ports_later(self.io.ports.apply_layout(ports).into_iter());
+                let unused = self.io.ports.apply_layout(ports);
+                self.io.shared.close_ports_later(unused.into_iter());
                 self.io.counters.plans_applied.add(1);
                 self.shard.reconfigure(topology);
             }
             Command::NeighborFailed(neighbor) => {
                 self.shard.neighbor_failed(neighbor, &mut self.io);
             }
-            Command::ListSessions { from, reply } => {
+            Command::ListSessions(from, reply) => {
                 // The requester may have been cancelled, so a failed reply is ignored.
                 let _unwanted = reply.send(self.shard.reader().list_chunk(from));
             }
-            Command::ReadTraffic { sessions, reply } => {
+            Command::ReadTraffic(sessions, reply) => {
                 let _unwanted =
                     reply.send(self.shard.reader().session_traffic(&sessions, &self.io));
             }
-            Command::SessionBreakdown { reply } => {
+            Command::SessionBreakdown(reply) => {
                 let _unwanted = reply.send(self.shard.state.table.take_breakdown());
             }
-            Command::Digest { reply } => {
+            Command::Digest(reply) => {
                 let mut report = self.shard.reader().report();
                 report.install_lags = std::mem::take(&mut self.install_lags);
                 let _unwanted = reply.send(report);
             }
-            Command::AuditList {
-                shards,
-                from,
-                reply,
-            } => {
+            Command::AuditList(shards, from, reply) => {
                 let _unwanted = reply.send(self.shard.reader().audit_chunk(&shards, from));
             }
             Command::Trace(query, reply) => {
@@ -222,7 +212,7 @@ impl Worker {
                 self.io.flush();
                 let _unwanted = reply.send(result);
             }
-            Command::Repair { repairs, reply } => {
+            Command::Repair(repairs, reply) => {
                 let _unwanted = reply.send(self.shard.repair(&repairs, &mut self.io));
             }
             Command::ReshardStep(step) => self.run_reshard_step(step),
@@ -259,10 +249,7 @@ impl Worker {
     /// Processes a frame from the fabric or from a local service.
     fn process_injected(&mut self, interface: Giid, input: QueuedFrame) {
         if let Some(tap) = &self.io.ports.tap
-            && matches!(
-                input.stage,
-                PipelineStage::Arrived | PipelineStage::FromPeer
-            )
+            && let PipelineStage::Arrived | PipelineStage::FromPeer = input.stage
         {
             tap.record_received(interface, &input.frame);
         }
@@ -283,9 +270,8 @@ impl Worker {
         input.ingress = ingress;
         let waited = self.io.now.saturating_since(input.queued_at);
         self.io.counters.record_wait(1, waited);
-        let result =
-            self.shard
-                .process_handed_over(&mut input, self.hand_over_queue.len(), &mut self.io);
+        let (backlog, io) = (self.hand_over_queue.len(), &mut self.io);
+        let result = self.shard.process_handed_over(&mut input, backlog, io);
         if result.is_err() {
             self.io.count_rx_drop(ingress);
         }
@@ -311,11 +297,8 @@ impl Worker {
             let Some((frame, offload)) = self.batch.frame(index) else {
                 break;
             };
-            let Some(port) = self
-                .io
-                .ports
-                .on_frame_received((device, vlan), frame, offload)
-            else {
+            let ports = &mut self.io.ports;
+            let Some(port) = ports.on_frame_received((device, vlan), frame, offload) else {
                 self.io.counters.frames_processed.add(1);
                 self.io.counters.drops.count(DropReason::UnknownVlan);
                 continue;
@@ -386,9 +369,8 @@ impl Worker {
             if self.io.counters.kernel_drops.get() > before {
                 self.timers.overrun_until = now + RX_OVERRUN_HOLD_TIME;
             }
-            self.timers
-                .kernel_drops
-                .schedule(now + KERNEL_DROPS_INTERVAL);
+            let next = now + KERNEL_DROPS_INTERVAL;
+            self.timers.kernel_drops.schedule(next);
         }
         more
     }

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!  workers ── events ─────────►┌───────────────┐── Solicit ──► its own sockets
-//!  handle ─── Learn ──────────►│ Neighbors     │── map ──────► ArcSwap, workers woken
-//!  map's marks ── Used ───────►│ (the machine) │── Neighbors ► events, while active
+//!  handle ─── replicated ─────►│ NeighborActor │── map ──────► ArcSwap, workers woken
+//!  map's marks ── Used ───────►│ and its cache │── Neighbors ► events, while active
 //!  clock ──── Tick ───────────►└───────────────┘── failed ───► workers
 //! ```
 //!
@@ -20,6 +20,7 @@ use ahash::HashMap;
 use ipnet::IpNet;
 use neighbor::{Action, NeighborCache};
 use runtime::{Clock, Mailbox, MailboxSender, Shutdown};
+use tokio::sync::oneshot;
 use types::{Giid, GroupFences, Hop, Instant, InterfaceAddress, MacAddr, NeighborRecord};
 use wire::{arp, build, ndp};
 
@@ -35,27 +36,20 @@ use crate::state::shared::SharedState;
 use crate::worker::command::Command;
 use crate::worker::ports::Ports;
 
-/// The capacity of the neighbour actor's message queue.
 pub(crate) const MESSAGE_QUEUE_CAPACITY: usize = 4096;
 /// The maximum number of messages handled before the neighbour table is published.
 const MESSAGES_PER_ITERATION: usize = 256;
 /// The interval between scans for neighbours that packets were sent to.
 const USAGE_SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A message to the neighbour actor.
 pub(crate) enum NeighborMessage {
-    /// A neighbour event from a worker.
     Event(neighbor::Event),
     /// An IGMP or MLD query has arrived on this interface.
     MembershipQuery(Giid),
     /// Installs neighbours replicated from the other node.
     InstallReplicated(Vec<NeighborRecord>),
-    /// Removes the neighbour entries that match `interface` and `ip`, and replies with their count.
-    Clear {
-        interface: Option<Giid>,
-        ip: Option<IpAddr>,
-        reply: tokio::sync::oneshot::Sender<usize>,
-    },
+    /// Removes the neighbour entries that match the interface and the address, and replies with their count.
+    Clear(Option<Giid>, Option<IpAddr>, oneshot::Sender<usize>),
     /// Applies a new compiled configuration.
     Reconfigure {
         topology: Arc<Topology>,
@@ -147,10 +141,8 @@ impl NeighborActor {
         let retry = (!self.state.unreplicated.is_empty()).then_some(retry);
         let reports = self.state.membership_reports.next_deadline();
         let others = [self.machine.next_deadline(), retry, reports];
-        others
-            .into_iter()
-            .flatten()
-            .fold(self.state.next_scan_at, Ord::min)
+        let others = others.into_iter().flatten();
+        others.fold(self.state.next_scan_at, Ord::min)
     }
 
     fn handle_message(&mut self, message: NeighborMessage, now: Instant) {
@@ -191,17 +183,13 @@ impl NeighborActor {
                 }
                 self.update_subnets();
             }
-            NeighborMessage::Clear {
-                interface,
-                ip,
-                reply,
-            } => {
+            NeighborMessage::Clear(interface, ip, reply) => {
                 let cleared = self.machine.clear(interface, ip);
                 self.state.is_table_changed = true;
                 self.publish_table();
                 let _unwanted = reply.send(cleared);
             }
-            NeighborMessage::SetWorkers(listeners) => self.workers = listeners,
+            NeighborMessage::SetWorkers(workers) => self.workers = workers,
         }
     }
 
@@ -218,10 +206,7 @@ impl NeighborActor {
                     if source == EventOrigin::Local
                         && self.gates.forwarding_states().is_any_active()
                     {
-                        let key = NeighborKey {
-                            interface: record.interface,
-                            ip: record.ip,
-                        };
+                        let key = NeighborKey::of(&record);
                         self.state.unreplicated.insert(key, record);
                     }
                 }
@@ -285,14 +270,13 @@ impl NeighborActor {
     fn publish_table(&mut self) {
         if std::mem::take(&mut self.state.is_table_changed) {
             let old = self.shared.neighbors.load_full();
-            let new = NeighborMap::new(self.machine.iter(), &old);
-            let new = Arc::new(new);
+            let new = Arc::new(NeighborMap::new(self.machine.iter(), &old));
             self.shared.neighbors.store(Arc::clone(&new));
             if let Some(fast_path) = self.shared.fast_path() {
                 fast_path.update_next_hops(&new);
             }
-            for listener in &self.workers {
-                listener.waker.wake();
+            for worker in &self.workers {
+                worker.waker.wake();
             }
         }
     }
@@ -308,10 +292,10 @@ impl NeighborActor {
     }
 
     fn notify_failure(&self, neighbor: NeighborKey) {
-        for listener in &self.workers {
+        for worker in &self.workers {
             // If a worker's queue is full, its own timeout drops the frames.
-            let _times_out_anyway = listener.commands.offer(Command::NeighborFailed(neighbor));
-            listener.waker.wake();
+            let _times_out_anyway = worker.commands.offer(Command::NeighborFailed(neighbor));
+            worker.waker.wake();
         }
     }
 
@@ -323,9 +307,9 @@ impl NeighborActor {
         }
     }
 
-    /// Sends an ARP request or neighbour solicitation, if this node has a source address: its utility address in any
-    /// role, or the virtual address while active. A node that is active only for another group uses the unspecified
-    /// (IPv4) or link-local (IPv6) address.
+    /// Sends an ARP request or neighbour solicitation, if this node has a source address: its utility (per-node)
+    /// address in any role, or the virtual address while active. A node that is active only for another group uses the
+    /// unspecified (IPv4) or link-local (IPv6) address.
     fn solicit(&mut self, neighbor: NeighborKey, unicast: Option<MacAddr>) {
         let Some(interface) = self.topology.by_giid(neighbor.interface) else {
             return;
@@ -340,11 +324,8 @@ impl NeighborActor {
                 match unicast {
                     None => build::arp_request(scratch, sender, target),
                     Some(mac) => {
-                        build::unicast_arp_request(
-                            scratch,
-                            sender,
-                            arp::HostAddresses { mac, ip: target },
-                        );
+                        let known = arp::HostAddresses { mac, ip: target };
+                        build::unicast_arp_request(scratch, sender, known);
                     }
                 }
             }
@@ -379,19 +360,18 @@ impl NeighborActor {
             return Some((address.ip, interface.mac));
         }
         let mac = interface.mac_for(AddressKind::Virtual, peer);
-        let parts = self.gates.forwarding_states();
-        if parts[interface.plan.group].is_active() || uses_peer_link {
+        let roles = self.gates.forwarding_states();
+        if roles[interface.plan.group].is_active() || uses_peer_link {
             return Some((address.ip, mac));
         }
         let anonymous = match peer {
             IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
             IpAddr::V6(_) => interface.mac.link_local().into(),
         };
-        parts.is_any_active().then_some((anonymous, interface.mac))
+        roles.is_any_active().then_some((anonymous, interface.mac))
     }
 }
 
-/// Where a neighbour event originated.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum EventOrigin {
     /// This node learned the neighbour, and replicates it.

@@ -22,7 +22,6 @@ pub(crate) struct ReceiveFilter {
     pub(crate) is_trunk: bool,
 }
 
-/// The port of one device.
 pub(crate) struct DevicePort {
     pub(crate) port: Box<dyn Port>,
     accepted_macs: HashSet<MacAddr>,

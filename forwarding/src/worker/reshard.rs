@@ -16,17 +16,9 @@ const MAX_DRAIN_BATCHES: usize = 512;
 /// A command to a worker during resharding.
 pub(crate) enum ReshardStep {
     /// Joins each port to its fanout group, so that other workers can share the devices.
-    JoinFanout {
-        /// The fanout group of each port.
-        fanout_groups: Vec<Fanout>,
-        reply: oneshot::Sender<io::Result<()>>,
-    },
+    JoinFanout(Vec<Fanout>, oneshot::Sender<io::Result<()>>),
     /// Replaces the list of worker inboxes. The reply also confirms that all earlier commands are done.
-    SetWorkers {
-        /// The inboxes of all workers.
-        inboxes: Vec<WorkerInbox>,
-        reply: oneshot::Sender<()>,
-    },
+    SetWorkers(Vec<WorkerInbox>, oneshot::Sender<()>),
     /// Migrates the old table's sessions, and replies with that table once it is empty.
     DrainTable(oneshot::Sender<SessionTable>),
     /// Drains and detaches the `AF_XDP` sockets, and replies with them.
@@ -40,15 +32,12 @@ pub(crate) enum ReshardStep {
 impl Worker {
     pub(crate) fn run_reshard_step(&mut self, step: ReshardStep) {
         match step {
-            ReshardStep::JoinFanout {
-                fanout_groups,
-                reply,
-            } => {
+            ReshardStep::JoinFanout(fanout_groups, reply) => {
                 let ports = self.io.ports.devices.iter_mut().zip(fanout_groups);
                 let joined = ports.map(|(entry, group)| entry.port.join_fanout(group));
                 let _requester_gone = reply.send(joined.collect());
             }
-            ReshardStep::SetWorkers { inboxes, reply } => {
+            ReshardStep::SetWorkers(inboxes, reply) => {
                 self.io.set_inboxes(inboxes);
                 let _requester_gone = reply.send(());
             }

@@ -27,9 +27,8 @@ pub fn ip_disabling_sysctls(device: &str) -> Vec<(String, &'static str)> {
 
 /// Whether the host's IP stack is already disabled on `device`, by the node or by its sysctl file at boot.
 pub(super) fn is_ip_stack_disabled(device: &str) -> bool {
-    NO_ARP
-        .read(device)
-        .is_ok_and(|it| it == NO_ARP.required_value())
+    let value = NO_ARP.read(device);
+    value.is_ok_and(|it| it == NO_ARP.required_value())
 }
 
 /// Whether the operating system uses `device`: its IP stack is enabled there, and it has an IPv4 or a static global
@@ -42,15 +41,13 @@ pub fn is_used_by_host(device: &str) -> bool {
 }
 
 fn has_ipv4_address(device: &str) -> bool {
-    super::kernel_addresses()
-        .into_iter()
-        .flatten()
-        .any(|entry| {
-            let address = entry.address.as_ref();
-            // An address with a label is listed as DEVICE:LABEL.
-            entry.interface_name.split(':').next() == Some(device)
-                && address.and_then(SockaddrStorage::as_sockaddr_in).is_some()
-        })
+    let mut entries = super::kernel_addresses().into_iter().flatten();
+    entries.any(|entry| {
+        let address = entry.address.as_ref();
+        // An address with a label is listed as DEVICE:LABEL.
+        entry.interface_name.split(':').next() == Some(device)
+            && address.and_then(SockaddrStorage::as_sockaddr_in).is_some()
+    })
 }
 
 fn has_static_ipv6_address(device: &str) -> bool {

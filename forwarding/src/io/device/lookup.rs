@@ -41,10 +41,8 @@ fn ifreq_ioctl(
 pub(super) fn interface_flags(name: &str) -> io::Result<InterfaceFlags> {
     let reply = ifreq_ioctl(&socket_for(name)?, name, libc::SIOCGIFFLAGS)?;
     // SAFETY: the kernel has filled in the flags.
-    let bits = unsafe { reply.ifru_flags };
-    Ok(InterfaceFlags::from_bits_truncate(
-        bits.cast_unsigned().into(),
-    ))
+    let bits = unsafe { reply.ifru_flags }.cast_unsigned();
+    Ok(InterfaceFlags::from_bits_truncate(bits.into()))
 }
 
 /// Looks up a device's index, MAC address and MTU. The MAC address is zero if the device is not Ethernet.

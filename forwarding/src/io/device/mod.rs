@@ -20,6 +20,7 @@ use nix::net::if_::InterfaceFlags;
 use types::MacAddr;
 
 use crate::model::plan::InterfacePlan;
+use setting::{BASE_SETTINGS, INHERITED_SYSCTLS};
 
 pub use closed::{ip_disabling_sysctls, is_used_by_host};
 pub(crate) use ethtool::receive_queues;
@@ -123,15 +124,10 @@ pub(crate) fn prepare(plan: &InterfacePlan) -> Result<Device, DeviceError> {
     let device = check_device(plan)?;
     // A packet socket cannot join a fanout group while its device is down.
     if !link_state(&plan.device).admin_up {
-        return Err(DeviceError::Down {
-            device: plan.device.clone(),
-        });
+        let device = plan.device.clone();
+        return Err(DeviceError::Down { device });
     }
-    let settings = [
-        setting::INHERITED_SYSCTLS.as_slice(),
-        &setting::BASE_SETTINGS,
-    ]
-    .concat();
+    let settings = [INHERITED_SYSCTLS.as_slice(), &BASE_SETTINGS].concat();
     for (setting, cause) in saved::save_and_apply(&plan.device, &settings) {
         if let Setting::Sysctl(family, name, value) = setting {
             let path = setting::sysctl_path(&plan.device, family, name);
@@ -153,7 +149,6 @@ fn log_failure(device: &str, setting: Setting, error: &io::Error) {
     tracing::warn!(device, setting = setting.name(), %error, "cannot change a device setting");
 }
 
-/// Looks up the interface's device by name, without changing it.
 pub(crate) fn current_device(plan: &InterfacePlan) -> Option<Device> {
     lookup::query_device(&plan.device).ok()
 }

@@ -23,10 +23,8 @@ impl SettingsReconciler {
     pub(crate) fn run(&mut self, plan: &Plan) {
         let mut planned: BTreeSet<_> = plan.interfaces.iter().map(|it| &it.device).collect();
         planned.extend(&plan.disabled_devices);
-        for device in saved::changed_devices()
-            .iter()
-            .filter(|it| !planned.contains(it))
-        {
+        let changed = saved::changed_devices();
+        for device in changed.iter().filter(|it| !planned.contains(it)) {
             tracing::info!(
                 device,
                 "restoring the settings of a device that left the configuration"
@@ -51,9 +49,9 @@ impl SettingsReconciler {
         let sample = planned.iter().nth(self.sample_index);
         if is_new_plan || sample.is_some_and(|it| self.must_disable_ip_stack(it)) {
             for device in planned.iter().filter(|it| self.must_disable_ip_stack(it)) {
-                let was_closed = closed::is_ip_stack_disabled(device);
+                let was_disabled = closed::is_ip_stack_disabled(device);
                 if saved::save_and_apply(device, &closed::ip_stack_settings()).is_empty()
-                    && was_closed
+                    && was_disabled
                 {
                     tracing::warn!(
                         device,
@@ -81,9 +79,7 @@ impl SettingsReconciler {
     /// interface, it is first disabled when that enters service.
     fn must_disable_ip_stack(&self, device: &str) -> bool {
         if closed::is_ip_stack_disabled(device) {
-            let is_overwritten =
-                |it: &Setting| it.read(device).is_ok_and(|now| now != it.required_value());
-            return INHERITED_SYSCTLS.iter().any(is_overwritten);
+            return INHERITED_SYSCTLS.iter().any(|it| it.differs_on(device));
         }
         self.disabled_devices.iter().any(|it| it == device)
             && lookup::query_device(device).is_ok()

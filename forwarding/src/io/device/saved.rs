@@ -1,7 +1,7 @@
 //! Changes device settings, and saves their former values for restoration.
 //!
 //! The values are also kept in a file, because a device can leave the configuration after a
-//! restart. The file's first line is the boot ID; each other line is `DEVICE NETDEV_A_DEV_IFINDEX SETTING CUSTOM_OPTION_VALUE`.
+//! restart. The file's first line is the boot ID; each other line is `DEVICE IFINDEX SETTING VALUE`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -36,10 +36,8 @@ pub fn save_device_settings_in(directory: &Path) {
         file: Some(file),
         values: decode(&text, &boot_id()),
     };
-    for device in changed_devices()
-        .iter()
-        .filter(|it| lookup::query_device(it).is_ok())
-    {
+    let changed = changed_devices();
+    for device in changed.iter().filter(|it| lookup::query_device(it).is_ok()) {
         xdp::remove_stale_filter(device);
     }
 }
@@ -84,10 +82,8 @@ pub(crate) fn restore(device: &str, settings: impl IntoIterator<Item = Setting>)
     let current = lookup::query_device(device).ok().map(|it| it.ifindex);
     let mut is_changed = false;
     for setting in settings {
-        let entry = SAVED_SETTINGS
-            .lock()
-            .values
-            .remove(&(device.to_owned(), setting));
+        let key = (device.to_owned(), setting);
+        let entry = SAVED_SETTINGS.lock().values.remove(&key);
         is_changed |= entry.is_some();
         if let Some((ifindex, value)) = entry
             && current == Some(ifindex)

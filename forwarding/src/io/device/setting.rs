@@ -47,21 +47,15 @@ pub(crate) const XDP_SETTINGS: [Setting; 3] = [HARDWARE_GRO, TAG_STRIPPING, SERV
 
 /// Whether `device` removes VLAN tags before XDP runs.
 pub(crate) fn strips_tags(device: &str) -> bool {
-    [TAG_STRIPPING, SERVICE_TAG_STRIPPING].iter().any(|it| {
-        it.read(device)
-            .is_ok_and(|value| value != it.required_value())
-    })
+    TAG_STRIPPING.differs_on(device) || SERVICE_TAG_STRIPPING.differs_on(device)
 }
 
 impl Setting {
     /// All device settings, in the order in which they are restored: IPv6 is enabled again only after `accept_ra` is
     /// restored.
     pub(super) fn all() -> impl Iterator<Item = Self> {
-        let optional = NO_GRO.into_iter().chain(XDP_SETTINGS);
-        BASE_SETTINGS
-            .into_iter()
-            .chain(optional)
-            .chain(INHERITED_SYSCTLS)
+        let settings = BASE_SETTINGS.into_iter().chain(NO_GRO);
+        settings.chain(XDP_SETTINGS).chain(INHERITED_SYSCTLS)
     }
 
     pub(super) fn name(self) -> String {
@@ -79,14 +73,19 @@ impl Setting {
         }
     }
 
-    /// The current value; `NotFound` if the kernel or driver lacks the setting.
+    /// Whether `device` has this setting, with another value than the required one.
+    pub(super) fn differs_on(self, device: &str) -> bool {
+        let value = self.read(device);
+        value.is_ok_and(|it| it != self.required_value())
+    }
+
+    /// The setting's current value on `device`; `NotFound` if the kernel or driver lacks the setting.
     pub(super) fn read(self, device: &str) -> io::Result<String> {
         let digit = |on| u8::from(on).to_string();
         match self {
             Self::Sysctl(family, name, _) => {
-                Ok(std::fs::read_to_string(sysctl_path(device, family, name))?
-                    .trim()
-                    .to_owned())
+                let text = std::fs::read_to_string(sysctl_path(device, family, name))?;
+                Ok(text.trim().to_owned())
             }
             Self::Feature(name) => features::is_feature_on(device, name).map(digit),
             Self::PrivateFlag(name) => features::private_flag(device, name).map(digit),

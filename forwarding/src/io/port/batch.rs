@@ -80,16 +80,14 @@ impl RxBatch {
 
     /// The VLAN in which the frame of slot `index` arrived.
     pub fn vlan(&self, index: usize) -> VlanId {
-        self.frames
-            .get(index)
-            .map_or(VlanId::UNTAGGED, |slot| slot.vlan)
+        let slot = self.frames.get(index);
+        slot.map_or(VlanId::UNTAGGED, |slot| slot.vlan)
     }
 
     /// Iterates over the frames, read-only.
     pub fn frames(&self) -> impl Iterator<Item = &[u8]> {
-        self.frames
-            .iter()
-            .filter_map(|slot| self.storage.get(slot.start..slot.start + slot.len))
+        let slots = self.frames.iter();
+        slots.filter_map(|slot| self.storage.get(slot.start..slot.start + slot.len))
     }
 
     /// Iterates over the buffers of all frame slots, including space for the offload header, for the receive system
@@ -102,9 +100,8 @@ impl RxBatch {
     /// empty frame, which the parser rejects.
     pub(super) fn commit_slot(&mut self, received: usize, vlan: VlanId) {
         let start = self.frames.len() * SLOT_STRIDE;
-        let slot = self
-            .storage
-            .get_mut(start..start + received.max(VnetHeader::LEN));
+        let end = start + received.max(VnetHeader::LEN);
+        let slot = self.storage.get_mut(start..end);
         if let Some((header, frame)) = slot.and_then(|slot| slot.split_first_chunk_mut()) {
             let offload = VnetHeader::from_bytes(*header).finish_inner_checksum(frame);
             self.frames.push(FrameSlot {
@@ -185,10 +182,8 @@ impl TxQueue {
     /// Iterates over the frames from index `from`, headers included.
     pub(super) fn frames(&self, from: usize) -> impl Iterator<Item = &[u8]> {
         let starts = std::iter::once(0).chain(self.frame_ends.iter().copied());
-        starts
-            .zip(self.frame_ends.iter().copied())
-            .skip(from)
-            .filter_map(|(start, end)| self.arena.get(start..end))
+        let ranges = starts.zip(self.frame_ends.iter().copied()).skip(from);
+        ranges.filter_map(|(start, end)| self.arena.get(start..end))
     }
 
     /// Counts `count` frames, starting at index `from`, as sent.

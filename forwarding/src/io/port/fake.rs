@@ -111,10 +111,6 @@ impl Port for FakePort {
         self.wire.state.lock().accepted_macs.push(mac);
         Ok(())
     }
-
-    fn take_kernel_drops(&mut self) -> u64 {
-        0
-    }
 }
 
 impl FakePort {

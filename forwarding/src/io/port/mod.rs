@@ -84,7 +84,9 @@ pub trait Port: Send {
     }
 
     /// The number of frames that the kernel dropped since the last call because the receive buffer was full.
-    fn take_kernel_drops(&mut self) -> u64;
+    fn take_kernel_drops(&mut self) -> u64 {
+        0
+    }
 
     /// Joins the `fanout` group, over whose members the kernel spreads the device's frames. Does nothing for a port
     /// without a socket.

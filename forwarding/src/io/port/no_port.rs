@@ -36,8 +36,4 @@ impl Port for NoPort {
     fn accept_mac(&mut self, _mac: MacAddr) -> io::Result<()> {
         Ok(())
     }
-
-    fn take_kernel_drops(&mut self) -> u64 {
-        0
-    }
 }

@@ -24,7 +24,6 @@ use super::{BATCH_SIZE, RxBatch, TxQueue};
 /// The socket's receive buffer size in bytes. With kernel overhead it holds about 10,000 frames of 64 bytes, or 60 ms
 /// at 150 kpps.
 const RECEIVE_BUFFER_BYTES: c_int = 8 << 20;
-/// The socket's send buffer size in bytes.
 const SEND_BUFFER_BYTES: c_int = 4 << 20;
 
 /// A `PACKET_FANOUT` group for a socket to join.
@@ -97,9 +96,8 @@ impl PacketSocket {
     /// bypass off for good, so that small frames do not overtake large ones.
     pub(super) fn prepare_for_offload(&mut self, offload: super::Offload) {
         if self.bypasses_qdisc && matches!(offload, super::Offload::Segments(_)) {
-            self.bypasses_qdisc = self
-                .set_option(libc::SOL_PACKET, libc::PACKET_QDISC_BYPASS, &0_i32)
-                .is_err();
+            let result = self.set_option(libc::SOL_PACKET, libc::PACKET_QDISC_BYPASS, &0_i32);
+            self.bypasses_qdisc = result.is_err();
         }
     }
 
@@ -107,18 +105,13 @@ impl PacketSocket {
     pub(super) fn bind(&self, protocol: c_int) -> io::Result<()> {
         // SAFETY: `sockaddr_ll` is plain old data, for which all-zero bytes are a value.
         let mut address: libc::sockaddr_ll = unsafe { mem::zeroed() };
-        address.sll_family = packet_family();
+        address.sll_family = c_ushort::try_from(libc::AF_PACKET).unwrap_or_default();
         address.sll_protocol = u16::try_from(protocol).unwrap_or_default().to_be();
         address.sll_ifindex = self.ifindex;
+        let pointer = (&raw const address).cast();
+        let length = socklen_of::<libc::sockaddr_ll>();
         // SAFETY: the pointer and the length describe `address`, which outlives the call.
-        let result = unsafe {
-            libc::bind(
-                self.fd.as_raw_fd(),
-                (&raw const address).cast(),
-                socklen_of::<libc::sockaddr_ll>(),
-            )
-        };
-        check_result(result)
+        check_result(unsafe { libc::bind(self.fd.as_raw_fd(), pointer, length) })
     }
 
     /// Joins `fanout`, unless the socket is already a member. A socket cannot leave the group.
@@ -162,17 +155,9 @@ impl PacketSocket {
     }
 
     pub(super) fn set_option<T>(&self, level: c_int, name: c_int, value: &T) -> io::Result<()> {
+        let (pointer, length) = ((&raw const *value).cast::<c_void>(), socklen_of::<T>());
         // SAFETY: the pointer and the length describe `value`, which outlives the call.
-        let result = unsafe {
-            libc::setsockopt(
-                self.fd.as_raw_fd(),
-                level,
-                name,
-                (&raw const *value).cast::<c_void>(),
-                socklen_of::<T>(),
-            )
-        };
-        check_result(result)
+        check_result(unsafe { libc::setsockopt(self.fd.as_raw_fd(), level, name, pointer, length) })
     }
 
     /// The number of frames that the kernel dropped since the last call. Reading resets the counter.
@@ -192,11 +177,7 @@ impl PacketSocket {
                 &raw mut length,
             )
         };
-        if result == 0 {
-            u64::from(stats.tp_drops)
-        } else {
-            0
-        }
+        check_result(result).map_or(0, |()| stats.tp_drops.into())
     }
 
     pub(super) fn try_clone(&self) -> io::Result<Self> {
@@ -211,8 +192,9 @@ impl PacketSocket {
         self.fd
     }
 
-    /// Fills `batch` with pending frames, without blocking.
-    pub(super) fn receive(&self, batch: &mut RxBatch) -> io::Result<ReceiveOutcome> {
+    /// Fills `batch` with pending frames, without blocking. Returns the number of frames that were lost because the
+    /// kernel could not describe their offload, such as an unknown kind of segmentation.
+    pub(super) fn receive(&self, batch: &mut RxBatch) -> io::Result<u64> {
         batch.clear();
         let mut vectors = [const { MaybeUninit::<libc::iovec>::uninit() }; BATCH_SIZE];
         // SAFETY: `mmsghdr` is plain old data, for which all-zero bytes are a value.
@@ -245,7 +227,7 @@ impl PacketSocket {
             )
         };
         let Ok(count) = usize::try_from(count) else {
-            return ReceiveOutcome::from_error(io::Error::last_os_error());
+            return frames_lost_by(io::Error::last_os_error());
         };
         for header in headers.iter().take(count) {
             let whole = header.msg_hdr.msg_flags & libc::MSG_TRUNC == 0;
@@ -256,7 +238,7 @@ impl PacketSocket {
         if let Some(first) = headers.first().filter(|_| count > 0) {
             batch.set_queue_delay(queue_delay(&first.msg_hdr));
         }
-        Ok(ReceiveOutcome { unreadable: 0 })
+        Ok(0)
     }
 
     /// Sends the frames of `queue` from index `from`, and returns how many the kernel accepted.
@@ -264,7 +246,7 @@ impl PacketSocket {
         let mut vectors = [const { MaybeUninit::<libc::iovec>::uninit() }; BATCH_SIZE];
         // SAFETY: `mmsghdr` is plain old data, for which all-zero bytes are a value.
         let mut headers: [libc::mmsghdr; BATCH_SIZE] = unsafe { mem::zeroed() };
-        let mut count = 0;
+        let (fd, mut count) = (self.fd.as_raw_fd(), 0);
         for ((frame, vector), header) in queue.frames(from).zip(&mut vectors).zip(&mut headers) {
             let vector = vector.write(libc::iovec {
                 iov_base: frame.as_ptr().cast_mut().cast(),
@@ -276,14 +258,7 @@ impl PacketSocket {
         }
         // SAFETY: `count` headers point to one vector each, and that to bytes of `queue`, which the
         // kernel only reads; all of them outlive the call.
-        let sent = unsafe {
-            libc::sendmmsg(
-                self.fd.as_raw_fd(),
-                headers.as_mut_ptr(),
-                count,
-                libc::MSG_DONTWAIT,
-            )
-        };
+        let sent = unsafe { libc::sendmmsg(fd, headers.as_mut_ptr(), count, libc::MSG_DONTWAIT) };
         usize::try_from(sent).map_err(|_| io::Error::last_os_error())
     }
 }
@@ -341,30 +316,20 @@ impl AsFd for PacketSocket {
     }
 }
 
-/// The outcome of a receive call, apart from the frames.
-pub(super) struct ReceiveOutcome {
-    /// The number of frames that were lost because the kernel could not describe their offload, such as an unknown kind
-    /// of segmentation.
-    pub(super) unreadable: u64,
-}
-
-impl ReceiveOutcome {
-    fn from_error(error: io::Error) -> io::Result<Self> {
-        match error.raw_os_error() {
-            // No frame is pending, or the device went down. `poll` reports when there is more.
-            Some(libc::EAGAIN | libc::EINTR | libc::ENETDOWN) => Ok(Self { unreadable: 0 }),
-            Some(libc::EINVAL) => Ok(Self { unreadable: 1 }),
-            Some(_) | None => Err(error),
-        }
+/// The number of frames that a receive `error` stands for, or the error itself if it is unexpected.
+fn frames_lost_by(error: io::Error) -> io::Result<u64> {
+    match error.raw_os_error() {
+        // No frame is pending, or the device went down. `poll` reports when there is more.
+        Some(libc::EAGAIN | libc::EINTR | libc::ENETDOWN) => Ok(0),
+        Some(libc::EINVAL) => Ok(1),
+        Some(_) | None => Err(error),
     }
 }
 
 /// Whether a send error means that the device is down or gone, rather than that its queue is full.
 pub(super) fn is_device_down(error: &io::Error) -> bool {
-    matches!(
-        error.raw_os_error(),
-        Some(libc::ENETDOWN | libc::ENXIO | libc::ENODEV)
-    )
+    let code = error.raw_os_error();
+    matches!(code, Some(libc::ENETDOWN | libc::ENXIO | libc::ENODEV))
 }
 
 fn check_result(result: c_int) -> io::Result<()> {
@@ -373,10 +338,6 @@ fn check_result(result: c_int) -> io::Result<()> {
     } else {
         Err(io::Error::last_os_error())
     }
-}
-
-fn packet_family() -> c_ushort {
-    c_ushort::try_from(libc::AF_PACKET).unwrap_or_default()
 }
 
 fn socklen_of<T>() -> socklen_t {

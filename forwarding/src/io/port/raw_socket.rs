@@ -72,7 +72,7 @@ impl RawSocket {
 
 impl Port for RawSocket {
     fn receive(&mut self, batch: &mut RxBatch) -> io::Result<()> {
-        self.unreadable_frames += self.socket.receive(batch)?.unreadable;
+        self.unreadable_frames += self.socket.receive(batch)?;
         Ok(())
     }
 

@@ -43,10 +43,8 @@ impl Segments {
 
     /// The offset of the transport header in the frame, and of the checksum field in that header.
     pub const fn checksum_offsets(self) -> (usize, usize) {
-        (
-            self.0.checksum_start as usize,
-            self.0.checksum_offset as usize,
-        )
+        let Self(it) = self;
+        (it.checksum_start as usize, it.checksum_offset as usize)
     }
 
     /// The parameters of a TCP/IPv4 GSO frame with segments of `size` bytes and the TCP header at `checksum_start`.
@@ -110,12 +108,11 @@ impl VnetHeader {
     /// Converts the fields between host and network byte order.
     const fn byte_swapped(self) -> Self {
         Self {
-            flags: self.flags,
-            gso_type: self.gso_type,
             header_len: self.header_len.to_be(),
             segment_size: self.segment_size.to_be(),
             checksum_start: self.checksum_start.to_be(),
             checksum_offset: self.checksum_offset.to_be(),
+            ..self
         }
     }
 
@@ -144,10 +141,8 @@ impl VnetHeader {
         }
         let message = frame.get_mut(start..).unwrap_or_default();
         let checksum = wire::checksum::Sum::new().add_bytes(message).checksum();
-        let Some(field) = message
-            .get_mut(usize::from(self.checksum_offset)..)
-            .and_then(|it| it.first_chunk_mut())
-        else {
+        let rest = message.get_mut(usize::from(self.checksum_offset)..);
+        let Some(field) = rest.and_then(|it| it.first_chunk_mut()) else {
             return offload;
         };
         *field = if checksum == 0 { 0xffff } else { checksum }.to_be_bytes();
@@ -157,14 +152,7 @@ impl VnetHeader {
     /// The header of an outgoing frame. Only GSO frames request any work from the kernel.
     pub const fn for_transmit(offload: Offload) -> Self {
         match offload {
-            Offload::None | Offload::ChecksumMissing => Self {
-                flags: 0,
-                gso_type: GSO_NONE,
-                header_len: 0,
-                segment_size: 0,
-                checksum_start: 0,
-                checksum_offset: 0,
-            },
+            Offload::None | Offload::ChecksumMissing => Self::from_bytes([0; Self::LEN]),
             Offload::Segments(Segments(header)) => Self {
                 flags: NEEDS_CSUM,
                 ..header

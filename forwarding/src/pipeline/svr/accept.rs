@@ -24,10 +24,12 @@ use crate::pipeline::{Packet, Pipeline};
 use crate::state::outbox::Outbox;
 use crate::stats::sessions::Ending;
 
-/// A session that an SVR peer's metadata describes, with its waypoints and next hop as this router sees them.
+/// A session that an SVR peer's metadata describes, with its waypoints (the two routers' addresses and ports).
 struct PeerSession {
     peering: SvrSessionInfo,
     waypoints: WaypointPair,
+    /// The flow key of the session's packets from the peer.
+    inbound_key: FlowKey,
     /// The next hop towards the peer.
     hop: Hop,
 }
@@ -39,16 +41,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         &mut self,
         (interface, packet): (&Interface, &Packet<'_>),
         metadata: &VerifiedMetadata<'_>,
-        on: Option<Slot>,
+        matched: Option<Slot>,
     ) -> Result<Option<Slot>, DropReason> {
         let described = self.parse_peer_session(metadata)?;
         let identity = |it: &SvrSessionInfo| (it.uuid, it.end, it.context, it.encrypted);
         let wanted = identity(&described.peering);
         let is_same = |slot: &Slot| self.peering(*slot).map(identity) == Some(wanted);
-        if let Some(slot) = on
-            .filter(is_same)
-            .or_else(|| self.find_by_context(metadata).filter(is_same))
-        {
+        let by_context = || self.find_by_context(metadata).filter(is_same);
+        if let Some(slot) = matched.filter(is_same).or_else(by_context) {
             self.resend_context_if_outdated(slot, packet, metadata, &described);
             return self.follow_peer_move(slot, metadata, &described).map(Some);
         }
@@ -71,10 +71,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             cipher.refuse_until(metadata.stamp());
         }
         if let Some(slot) = slot.filter(|_| metadata.claims_established()) {
-            metadata
-                .path
-                .counters
-                .increment(PathCounter::SessionRebuilt);
+            metadata.path.count(PathCounter::SessionRebuilt);
             let session = self.state.table.get(slot);
             let idle = session.map(|it| it.idle_timeout().as_secs());
             if metadata.attributes.remaining_s.map(u64::from) > idle {
@@ -143,6 +140,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         Ok(PeerSession {
             peering,
             waypoints,
+            inbound_key: arriving,
             hop: hop.ok_or(DropReason::NoRoute)?,
         })
     }
@@ -161,11 +159,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         if let Some(numbers) =
             tcp_numbers(&packet.ip).filter(|_| is_behind && !metadata.is_out_of_band())
             && self.may_request(&described.peering.peer, &described.peering.context)
-            && let Some((path, by)) = self
-                .path_of(slot)
-                .zip(self.in_band_route(slot, numbers.reversed()))
+            && let route = self.in_band_route(slot, numbers.reversed())
+            && let Some((path, route)) = self.path_of(slot).zip(route)
         {
-            self.send_metadata((slot, path), MetadataMessage::Context, &by);
+            self.send_metadata((slot, path), MetadataMessage::Context, &route);
         }
     }
 
@@ -190,12 +187,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             ..session.hops()
         };
 
-        let is_newer = |session: &Session| {
-            session
-                .svr_state()
-                .is_some_and(|it| it.handshake.is_newest(metadata.stamp()))
-        };
-        if peering.end == SvrRole::Initiator || !is_newer(session) {
+        if peering.end == SvrRole::Initiator || !metadata.is_newest_for(session) {
             return Err(DropReason::MetadataStale);
         }
         self.free_waypoints(described, metadata, Some(slot))?;
@@ -204,7 +196,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::WaypointConflict);
         }
         table.update_peering(slot, |it| it.moves = described.peering.moves);
-        metadata.path.counters.increment(PathCounter::SessionMoved);
+        metadata.path.count(PathCounter::SessionMoved);
         Ok(slot)
     }
 
@@ -254,9 +246,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let setup = SessionSetup {
             ingress: described.hop.interface,
-            forward: described
-                .waypoints
-                .inbound_key(described.peering.transport()),
+            forward: described.inbound_key,
             reverse,
             hops: Hops {
                 forward,
@@ -294,7 +284,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Slot, DropReason> {
         let (env, context) = (self.env, described.peering.context);
         let is_ours = |giid| env.topology.by_giid(giid).is_some();
-        let reverse = env.route(context.src.ip, &context, is_ours);
+        let reverse = env.decider().route(context.src.ip, &context, is_ours);
         let home = reverse.and_then(|hop| env.topology.by_giid(hop.interface));
         let (reverse, home) = reverse.zip(home).ok_or(DropReason::NoRoute)?;
         let (verdict, _) = self.authorize_peer_session(metadata, &ingress_of(home), &context)?;
@@ -306,9 +296,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let setup = SessionSetup {
             ingress: reverse.interface,
             forward: context,
-            reverse: described
-                .waypoints
-                .inbound_key(described.peering.transport()),
+            reverse: described.inbound_key,
             hops: Hops {
                 forward: described.hop,
                 reverse,
@@ -334,19 +322,17 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::MartianSource);
         }
         let env = self.env;
-        let (verdict, delivery) = env
-            .decider()
-            .decide_peered(from, context, None)
-            .map_err(|it| env.record_refusal(from, context, it))
-            .inspect_err(|reason| env.log_drop(from, context, *reason))
+        let decision = env.decider().decide_peered(from, context, None);
+        let (verdict, delivery) = decision.map_err(|refusal| {
+            let reason = env.record_refusal(from, context, refusal);
+            env.log_drop(from, context, reason);
             // The packet's own addresses are waypoints, which must get no reply.
-            .map_err(|it| {
-                if it == DropReason::FirewallRejected {
-                    DropReason::FirewallDropped
-                } else {
-                    it
-                }
-            })?;
+            if reason == DropReason::FirewallRejected {
+                DropReason::FirewallDropped
+            } else {
+                reason
+            }
+        })?;
         let is_same_service = metadata.attributes.service == Some(verdict.service.as_str());
         if is_same_service
             && self.is_encrypted_service(verdict.service) != metadata.attributes.encrypted
@@ -394,9 +380,9 @@ impl<O: Outbox> Pipeline<'_, O> {
                 if let Some(path) = self.path_of(hit.slot)
                     && path.plan.peer == described.peering.peer
                     && self.may_request(&path.plan.peer, key)
-                    && let Some(by) = self.out_of_band_route(path)
+                    && let Some(route) = self.out_of_band_route(path)
                 {
-                    self.send_metadata((hit.slot, path), MetadataMessage::Context, &by);
+                    self.send_metadata((hit.slot, path), MetadataMessage::Context, &route);
                 }
                 return Err(DropReason::WaypointConflict);
             }
@@ -420,11 +406,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         let (local, remote) = (&peered.peering, &described.peering);
         if local.peer != remote.peer {
-            return self
-                .peers()
-                .usable_paths(local.peer.as_str())
-                .next()
-                .is_none()
+            let mut paths = self.peers().usable_paths(local.peer.as_str());
+            return paths.next().is_none()
                 || local.remote.is_none() && metadata.claims_established();
         }
         let is_newer = peered.handshake.is_newest(metadata.stamp());
@@ -446,10 +429,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         metadata: &VerifiedMetadata<'_>,
         except: Option<Slot>,
     ) -> Result<(), DropReason> {
-        let arriving = described
-            .waypoints
-            .inbound_key(described.peering.transport());
-        let holder = self.state.table.lookup(&arriving);
+        let holder = self.state.table.lookup(&described.inbound_key);
         let Some(hit) = holder.filter(|hit| Some(hit.slot) != except) else {
             return Ok(());
         };

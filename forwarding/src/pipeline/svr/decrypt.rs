@@ -53,7 +53,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if self.env.neighbors.get(&neighbor).is_none() && !is_ping_reply(&egress_key) {
             return self.queue_for_neighbor(neighbor, packet);
         }
-        let delivery = DecryptTarget {
+        let target = DecryptTarget {
             hit,
             path,
             hop,
@@ -66,7 +66,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         // Receive offload may have merged several datagrams. The caller counts the last one's drop.
         for sealed in payload.chunks(segment_size(packet, payload)) {
             if let Some(Err(reason)) =
-                last.replace(self.decrypt(packet, &delivery, sealed, &mut buffer))
+                last.replace(self.decrypt(packet, &target, sealed, &mut buffer))
             {
                 self.env.counters.drops.count(reason);
             }
@@ -96,7 +96,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if opened == Err(DropReason::PayloadReplayed)
             && self.peering(slot).is_some_and(is_duplicated)
         {
-            to.path.counters.increment(PathCounter::DuplicateEliminated);
+            to.path.count(PathCounter::DuplicateEliminated);
             return Ok(Outcome::Consumed);
         }
         opened?;
@@ -126,10 +126,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         if env.take_ping_response(packet, &to.egress_key, 0) {
             return Ok(Outcome::Consumed);
         }
-        let by = self
-            .resolve_route(to.hop, to.egress_key)
-            .ok_or(DropReason::NeighborPending)?;
-        let egress = env.topology.interface(by.egress);
+        let route = self.resolve_route(to.hop, to.egress_key);
+        let route = route.ok_or(DropReason::NeighborPending)?;
+        let egress = env.topology.interface(route.egress);
         let egress = egress.ok_or(DropReason::NoRoute)?;
         let (mtu, segment) = (egress.plan.mtu, tcp_segment(&packet.ip)?);
         let size = mtu_fit(packet, mtu);
@@ -143,18 +142,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         mss::enforce_mss(&env.topology, packet, egress.plan.giid);
         clamp_mss(packet, self.inner_mtu(to.path));
-        rewrite_to_session(packet, &by.key, to.hit.direction, size)?;
+        rewrite_to_session(packet, &route.key, to.hit.direction, size)?;
         if !matches!(packet.ip.payload, Payload::IcmpError(_)) {
-            let bytes = packet.ip.ip_len();
-            let _progress = self
-                .state
-                .table
-                .record_packet(to.hit, segment, bytes, env.now);
+            self.record_packet(packet, to.hit, segment);
         }
         let mode = EgressMode::Transmit {
-            egress: by.egress,
-            dst: by.dst_mac,
-            src: by.src_mac,
+            egress: route.egress,
+            dst: route.dst_mac,
+            src: route.src_mac,
             size,
         };
         self.send(packet, mode)
@@ -169,10 +164,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         build::icmp_error_allowed(packet.frame, &packet.ip).ok()?;
         let egress = self.env.topology.by_giid(to.hop.interface)?;
         let source = egress.source_for(to.egress_key.dst.ip)?.ip;
-        if !self.state.may_send_error(self.env.now) {
-            self.env.counters.drops.count(DropReason::IcmpRateLimited);
-            return None;
-        }
+        self.state.may_send_error(self.env).then_some(())?;
         let mut error = Vec::new();
         build::icmp_error(&mut error, packet.frame, &packet.ip, cause, source).ok()?;
         self.encrypt_local_frame(to.hit.slot, &error).ok()

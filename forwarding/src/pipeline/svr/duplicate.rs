@@ -44,9 +44,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     pub(super) fn duplicate_path_of(&self, slot: Slot) -> Option<&'a PathSnapshot> {
         let (_, peering) = self.peer_session(slot)?;
         let id = peering.remote.and(peering.duplicate_path)?;
-        self.peers()
-            .usable_paths(peering.peer.as_str())
-            .find(|it| it.id() == id)
+        let mut paths = self.peers().usable_paths(peering.peer.as_str());
+        paths.find(|it| it.id() == id)
     }
 
     /// Sends a packet on the session's own path and a duplicate on the `second` path. Returns `false`, having sent
@@ -55,18 +54,18 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         &mut self,
         packet: &Packet<'_>,
         slot: Slot,
-        (channel, second): (&PacketRoute, &PathSnapshot),
+        (route, second): (&PacketRoute, &PathSnapshot),
     ) -> Result<bool, DropReason> {
         let first = self.path_of(slot).ok_or(DropReason::PeerDown)?;
-        let signal = self.next_sequence_number(slot)?;
+        let message = self.next_sequence_number(slot)?;
         let (_, data) = packet.ip.split_l4(packet.frame);
         if !(is_single_packet(packet)
-            && self.send_with_metadata(packet, (slot, first), signal, channel, data)?)
+            && self.send_with_metadata(packet, (slot, first), message, route, data)?)
         {
-            second.counters.increment(PathCounter::TooBigToDuplicate);
+            second.count(PathCounter::TooBigToDuplicate);
             return Ok(false);
         }
-        self.send_duplicate(packet, (slot, second), signal)?;
+        self.send_duplicate(packet, (slot, second), message)?;
         Ok(true)
     }
 
@@ -88,16 +87,13 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if !may_go || !hop.is_unrouted() && self.in_band_route(hit.slot, numbers).is_some() {
             return Ok(false);
         }
-        let signal = self.next_sequence_number(hit.slot)?;
-        self.send_duplicate(packet, (hit.slot, second), signal)
+        let message = self.next_sequence_number(hit.slot)?;
+        self.send_duplicate(packet, (hit.slot, second), message)
     }
 
     fn next_sequence_number(&mut self, slot: Slot) -> Result<MetadataMessage, DropReason> {
-        let sequence = self
-            .state
-            .table
-            .duplication_sequence(slot)
-            .ok_or(DropReason::NoRoute)?;
+        let sequence = self.state.table.duplication_sequence(slot);
+        let sequence = sequence.ok_or(DropReason::NoRoute)?;
         let number = sequence.next_number(self.env.unix_ms);
         Ok(MetadataMessage::SequenceNumber(number))
     }
@@ -106,16 +102,16 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         &mut self,
         packet: &Packet<'_>,
         (slot, second): (Slot, &PathSnapshot),
-        signal: MetadataMessage,
+        message: MetadataMessage,
     ) -> Result<bool, DropReason> {
         let Some(out_of_band) = self.out_of_band_route(second) else {
             return Ok(false);
         };
         let ((_, data), tos) = (packet.ip.split_l4(packet.frame), packet.ip.tos);
         let route = PacketRoute { tos, ..out_of_band };
-        let is_sent = self.send_with_metadata(packet, (slot, second), signal, &route, data)?;
+        let is_sent = self.send_with_metadata(packet, (slot, second), message, &route, data)?;
         if is_sent {
-            second.counters.increment(PathCounter::Duplicated);
+            second.count(PathCounter::Duplicated);
         }
         Ok(is_sent)
     }
@@ -131,7 +127,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let sequence = self.state.table.duplication_sequence(hit.slot);
         if !sequence.is_some_and(|it| it.is_new(number, stamp)) {
             if let Some(path) = self.path_of(hit.slot) {
-                path.counters.increment(PathCounter::DuplicateEliminated);
+                path.count(PathCounter::DuplicateEliminated);
             }
             return Ok(Outcome::Consumed);
         }

@@ -22,15 +22,15 @@ impl<O: Outbox> Pipeline<'_, O> {
         path: &PathSnapshot,
     ) {
         let (now, svr) = (self.env.now, &mut self.state.svr);
-        let channel = PacketRoute::reply_to(packet.ingress, &packet.ip);
-        let Some(channel) = channel.filter(|_| svr.may_request_metadata(&path.plan.peer, key, now))
+        let route = PacketRoute::reply_to(packet.ingress, &packet.ip);
+        let Some(route) = route.filter(|_| svr.may_request_metadata(&path.plan.peer, key, now))
         else {
             return;
         };
         let header = Header {
             control: Some(ControlType::EnableMetadata),
             responder_port: WaypointPort::of_arriving(key).map(WaypointPort::get),
-            tcp_numbers: (key.protocol == Protocol::TCP).then_some(channel.tcp_numbers),
+            tcp_numbers: (key.protocol == Protocol::TCP).then_some(route.tcp_numbers),
             ..Header::default()
         };
         let attributes = Attributes {
@@ -39,8 +39,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         svr.payload_buffer.clear();
         let sealed = svr.append_signed((self.env, path), (header, &attributes), &[]);
-        if sealed.is_ok() && self.send_signed(&channel) {
-            path.counters.increment(PathCounter::SentEnableMetadata);
+        if sealed.is_ok() && self.send_signed(&route) {
+            path.count(PathCounter::SentEnableMetadata);
         }
     }
 
@@ -72,17 +72,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         slot: Slot,
     ) {
         let may_match = |(session, it): (&Session, &SvrSessionInfo)| {
-            it.peer == metadata.path.plan.peer
-                && session
-                    .svr_state()
-                    .is_some_and(|it| it.handshake.is_newest(metadata.stamp()))
+            it.peer == metadata.path.plan.peer && metadata.is_newest_for(session)
         };
         if self.peers().is_recovery_enabled()
             && self.peer_session(slot).is_some_and(may_match)
-            && let Some(channel) = PacketRoute::reply_to(packet.ingress, &packet.ip)
+            && let Some(route) = PacketRoute::reply_to(packet.ingress, &packet.ip)
             && self.may_request(&metadata.path.plan.peer, &metadata.key)
         {
-            self.send_metadata((slot, metadata.path), MetadataMessage::Context, &channel);
+            self.send_metadata((slot, metadata.path), MetadataMessage::Context, &route);
         }
     }
 }

@@ -43,15 +43,15 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             return Ok(is_echo);
         }
-        let signal = self.next_metadata(packet, hit, &via);
-        let is_sent = match (signal, self.duplicate_path_of(hit.slot)) {
-            (signal, Some(second)) => {
-                if let Some(signal) = signal {
-                    self.send_metadata_separately(packet, hit.slot, signal, &via);
+        let message = self.next_metadata(packet, hit, &via);
+        let is_sent = match (message, self.duplicate_path_of(hit.slot)) {
+            (message, Some(second)) => {
+                if let Some(message) = message {
+                    self.send_metadata_separately(packet, hit.slot, message, &via);
                 }
                 self.send_with_duplicate(packet, hit.slot, (&via, second))?
             }
-            (Some(signal), None) => self.attach_metadata(packet, hit.slot, signal, &via)?,
+            (Some(message), None) => self.attach_metadata(packet, hit.slot, message, &via)?,
             (None, None) => false,
         };
         if is_sent {
@@ -63,7 +63,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.send_escaped(packet, &via, size)?;
         }
         if let Some(path) = self.path_of(hit.slot).filter(|_| looks_signed) {
-            path.counters.increment(PathCounter::FalsePositive);
+            path.count(PathCounter::FalsePositive);
         }
         Ok(is_echo || looks_signed)
     }
@@ -79,21 +79,18 @@ impl<O: Outbox> Pipeline<'_, O> {
             matches!(packet.ip.payload, Payload::Tcp { flags, .. } if flags.syn() && !flags.ack());
         if is_syn && hit.direction == Direction::Forward {
             // A new SYN on the same ports: the responder may have removed the previous connection's session.
-            self.state
-                .table
-                .update_peering(hit.slot, |peering| peering.remote = None);
+            let table = &mut self.state.table;
+            table.update_peering(hit.slot, |it| it.remote = None);
             self.step_handshake(hit.slot, Event::Moved);
         }
-        let signal = self.step_handshake(hit.slot, Event::Sending);
-        if let Some(separate) = signal.and_then(|it| {
-            self.state
-                .table
-                .handshake_mut(hit.slot)?
-                .out_of_band_message(it)
-        }) {
+        let message = self.step_handshake(hit.slot, Event::Sending);
+        if let Some(message) = message
+            && let Some(handshake) = self.state.table.handshake_mut(hit.slot)
+            && let Some(separate) = handshake.out_of_band_message(message)
+        {
             self.send_metadata_separately(packet, hit.slot, separate, via);
         }
-        signal
+        message
     }
 
     /// Updates the session and counters after a rebuilt packet was sent through `egress`, or only its duplicate was
@@ -105,11 +102,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         segment: Option<session::SegmentKind>,
         egress: Option<PortIndex>,
     ) -> Outcome {
-        let bytes = packet.ip.ip_len();
-        let _progress = self
-            .state
-            .table
-            .record_packet(hit, segment, bytes, self.env.now);
+        self.record_packet(packet, hit, segment);
         self.env.counters.forwarded.add(1);
         self.report_first_packet(packet.ingress);
         if let Some(egress) = egress {
@@ -164,22 +157,24 @@ impl<O: Outbox> Pipeline<'_, O> {
         &mut self,
         packet: &Packet<'_>,
         slot: Slot,
-        signal: MetadataMessage,
+        message: MetadataMessage,
         via: &PacketRoute,
     ) -> Result<bool, DropReason> {
-        if signal != MetadataMessage::EnableMetadata {
+        if message != MetadataMessage::EnableMetadata {
             let of = (slot, self.path_of(slot).ok_or(DropReason::PeerDown)?);
             let (_, data) = packet.ip.split_l4(packet.frame);
-            if is_single_packet(packet) && self.send_with_metadata(packet, of, signal, via, data)? {
+            if is_single_packet(packet)
+                && self.send_with_metadata(packet, of, message, via, data)?
+            {
                 return Ok(true);
             }
             if tcp_numbers(&packet.ip).is_none() {
                 // A SYN with too much data is sent without the data, which the sender retransmits (RFC 7413 §4.2.2).
                 return Ok(is_single_packet(packet)
-                    && self.send_with_metadata(packet, of, signal, via, &[])?);
+                    && self.send_with_metadata(packet, of, message, via, &[])?);
             }
         }
-        self.send_metadata_separately(packet, slot, signal, via);
+        self.send_metadata_separately(packet, slot, message, via);
         Ok(false)
     }
 
@@ -189,25 +184,19 @@ impl<O: Outbox> Pipeline<'_, O> {
         &mut self,
         packet: &Packet<'_>,
         slot: Slot,
-        signal: MetadataMessage,
+        message: MetadataMessage,
         via: &PacketRoute,
     ) {
-        let mode = if signal == MetadataMessage::EnableMetadata {
+        let mode = if message == MetadataMessage::EnableMetadata {
             let peering = self.peer_session(slot).map(|(_, it)| it);
             let other = peering.and_then(|it| self.peers().usable_paths(it.peer.as_str()).next());
             other.and_then(|other| Some((other, self.out_of_band_route(other)?)))
         } else {
             self.path_of(slot).map(|path| (path, *via))
         };
-        if let Some(((path, via), numbers)) = mode.zip(tcp_numbers(&packet.ip)) {
-            self.send_metadata(
-                (slot, path),
-                signal,
-                &PacketRoute {
-                    tcp_numbers: numbers,
-                    ..via
-                },
-            );
+        if let Some(((path, mut via), numbers)) = mode.zip(tcp_numbers(&packet.ip)) {
+            via.tcp_numbers = numbers;
+            self.send_metadata((slot, path), message, &via);
         }
     }
 
@@ -216,7 +205,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         &mut self,
         packet: &Packet<'_>,
         (slot, path): (Slot, &PathSnapshot),
-        signal: MetadataMessage,
+        message: MetadataMessage,
         via: &PacketRoute,
         data: &[u8],
     ) -> Result<bool, DropReason> {
@@ -231,20 +220,14 @@ impl<O: Outbox> Pipeline<'_, O> {
             ttl: Some(packet.ip.ttl - 1),
             ..Header::default()
         };
-        self.build_payload((slot, path), signal, header, data)?;
+        self.build_payload((slot, path), message, header, data)?;
         let payload = std::mem::take(&mut self.state.svr.payload_buffer);
         let fits = payload.len() <= max_payload;
-        let sent = fits.then(|| {
-            self.send_payload(
-                via,
-                SIGNED_METADATA_TTL,
-                as_single_segment(packet),
-                &payload,
-            )
-        });
+        let segment = as_single_segment(packet);
+        let sent = fits.then(|| self.send_payload(via, SIGNED_METADATA_TTL, segment, &payload));
         self.state.svr.payload_buffer = payload;
         if fits {
-            path.counters.increment(PathCounter::MetadataAdded);
+            path.count(PathCounter::MetadataAdded);
         }
         sent.transpose().map(|sent| sent.is_some())
     }
@@ -340,7 +323,7 @@ pub(super) fn egress_route(
             tcp_numbers: TcpNumbers::default(),
             tos: packet.ip.tos,
         }),
-        EgressMode::Hairpin { .. } | EgressMode::AwaitingNeighbor => Err(DropReason::NoRoute),
+        EgressMode::Hairpin(_) | EgressMode::AwaitingNeighbor => Err(DropReason::NoRoute),
     }
 }
 

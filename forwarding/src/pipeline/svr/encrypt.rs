@@ -39,22 +39,16 @@ struct EncryptedRoute {
 impl<'a, O: Outbox> Pipeline<'a, O> {
     /// Whether the configuration requires encryption for `service`.
     pub(in crate::pipeline) fn is_encrypted_service(&self, service: &Name) -> bool {
-        self.env
-            .topology
-            .plan
-            .peers
-            .encrypted_services
-            .contains_key(service)
+        let services = &self.env.topology.plan.peers.encrypted_services;
+        services.contains_key(service)
     }
 
     /// The encryption secrets of the service of the session in `slot`. The first one is used for sending.
     pub(super) fn service_secrets(&self, slot: Slot) -> Result<&'a [Secret], DropReason> {
         let (env, session) = (self.env, self.state.table.get(slot));
-        let secrets =
-            session.and_then(|it| env.topology.plan.peers.encrypted_services.get(it.service()));
-        secrets
-            .map(|it| &**it)
-            .ok_or(DropReason::EncryptionMismatch)
+        let services = &env.topology.plan.peers.encrypted_services;
+        let secrets = session.and_then(|it| services.get(it.service()));
+        Ok(&**secrets.ok_or(DropReason::EncryptionMismatch)?)
     }
 
     /// Encrypts a host's packet or ICMP error, and sends it to the peer.
@@ -90,12 +84,12 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             if matches!(mode, EgressMode::AwaitingNeighbor) {
                 return Ok(Outcome::Waiting);
             }
-            let by = PacketRoute {
+            let via = PacketRoute {
                 tos: route.tos,
                 ..egress_route(packet, mode, leaving)?
             };
-            self.send_metadata_ahead(packet, hit, path, &by)?;
-            route.primary = Some(by);
+            self.send_metadata_ahead(packet, hit, path, &via)?;
+            route.primary = Some(via);
         }
         mss::enforce_mss(&self.env.topology, packet, hop.interface);
         clamp_mss(packet, mtu);
@@ -114,9 +108,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         packet: &Packet<'_>,
         hit: SessionMatch,
         path: &PathSnapshot,
-        by: &PacketRoute,
+        via: &PacketRoute,
     ) -> Result<(), DropReason> {
-        match self.next_metadata(packet, hit, by) {
+        match self.next_metadata(packet, hit, via) {
             Some(MetadataMessage::Context) => {
                 // With the TCP sequence numbers, the responder can reset a connection for which neither router has a
                 // session.
@@ -130,9 +124,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
                 };
                 self.build_payload((hit.slot, path), MetadataMessage::Context, header, &[])?;
                 path.counters
-                    .count_many(PathCounter::MetadataAdded, self.send_signed(by).into());
+                    .count_many(PathCounter::MetadataAdded, self.send_signed(via).into());
             }
-            Some(message) => self.send_metadata_separately(packet, hit.slot, message, by),
+            Some(message) => self.send_metadata_separately(packet, hit.slot, message, via),
             None => {}
         }
         Ok(())
@@ -190,14 +184,12 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         frame: &[u8],
     ) -> Result<(), DropReason> {
         let primary = self.in_band_route(slot, TcpNumbers::default());
-        self.encrypt_and_send(
-            &EncryptedRoute {
-                slot,
-                primary,
-                tos: 0,
-            },
-            frame,
-        )
+        let route = EncryptedRoute {
+            slot,
+            primary,
+            tos: 0,
+        };
+        self.encrypt_and_send(&route, frame)
     }
 
     fn encrypt_and_send(&mut self, route: &EncryptedRoute, frame: &[u8]) -> Result<(), DropReason> {
@@ -212,13 +204,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             .ok_or(DropReason::NoRoute)?
             .encrypt(secret, sent_us, rand::random, inner, &mut sealed)
             .ok_or(DropReason::Malformed)?;
-        if let Some(by) = &route.primary {
-            self.send_payload(
-                by,
-                OUTER_TTL,
-                TcpHeaderSource::Generated(by.tcp_numbers),
-                &sealed,
-            )?;
+        if let Some(via) = &route.primary {
+            let segment = TcpHeaderSource::Generated(via.tcp_numbers);
+            self.send_payload(via, OUTER_TTL, segment, &sealed)?;
         }
         if let Some(second) = self.duplicate_path_of(route.slot) {
             self.send_encrypted_copy(route, second, &sealed)?;
@@ -236,15 +224,15 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         sealed: &[u8],
     ) -> Result<(), DropReason> {
         if sealed.len() > MAX_DUPLICATED_LEN {
-            second.counters.increment(PathCounter::TooBigToDuplicate);
-        } else if let Some(beside) = self.out_of_band_route(second) {
+            second.count(PathCounter::TooBigToDuplicate);
+        } else if let Some(out_of_band) = self.out_of_band_route(second) {
             let header = Header {
                 ttl: Some(OUTER_TTL),
                 ..Header::default()
             };
             let (message, tos) = (MetadataMessage::SequenceNumber(0), route.tos);
             self.build_payload((route.slot, second), message, header, sealed)?;
-            let sent = self.send_signed(&PacketRoute { tos, ..beside }).into();
+            let sent = self.send_signed(&PacketRoute { tos, ..out_of_band }).into();
             second.counters.count_many(PathCounter::Duplicated, sent);
         }
         Ok(())
@@ -263,57 +251,28 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let env = self.env;
         let services = &env.topology.plan.peers.encrypted_services;
         let secret = services.get(service)?.first()?;
-        let by = PacketRoute::reply_to(packet.ingress, &packet.ip)?;
-        let [a, b, c, d] = metadata.header.tcp_numbers?.ack.to_be_bytes();
-        let header = &[
-            0,
-            0,
-            0,
-            0,
-            a,
-            b,
-            c,
-            d,
-            0,
-            0,
-            0,
-            0,
-            TCP_DATA_OFFSET,
-            TCP_RST_FLAG,
-            0,
-            0,
-            0,
-            0,
-            0,
-            0,
-        ];
+        let via = PacketRoute::reply_to(packet.ingress, &packet.ip)?;
+        let ack = metadata.header.tcp_numbers?.ack.to_be_bytes();
+        let flags = [TCP_DATA_OFFSET, TCP_RST_FLAG, 0, 0];
+        // The TCP header's words: ports, sequence number, acknowledgement, flags and window, checksum.
+        let words = [[0; 4], ack, [0; 4], flags, [0; 4]];
         let inside = PacketRoute {
             key: metadata.attributes.forward?.reversed(),
-            ..by
+            ..via
         };
         let (mut frame, mut sealed) = (Vec::new(), Vec::new());
         let segment = TcpHeaderSource::Original {
-            header,
+            header: words.as_flattened(),
             data_offset: 0,
             is_last: true,
         };
         rebuild_frame(&mut frame, &inside.frame_parts(OUTER_TTL, segment, &[]))?;
         let inner = frame.get(ethernet::HEADER_LEN..)?;
         let sent_us = self.state.svr.next_timestamp(env);
-        Cipher::new(metadata.attributes.uuid?, SvrRole::Responder).encrypt(
-            secret,
-            sent_us,
-            rand::random,
-            inner,
-            &mut sealed,
-        )?;
-        self.send_payload(
-            &by,
-            OUTER_TTL,
-            TcpHeaderSource::Generated(by.tcp_numbers),
-            &sealed,
-        )
-        .ok()
+        let mut cipher = Cipher::new(metadata.attributes.uuid?, SvrRole::Responder);
+        cipher.encrypt(secret, sent_us, rand::random, inner, &mut sealed)?;
+        let segment = TcpHeaderSource::Generated(via.tcp_numbers);
+        self.send_payload(&via, OUTER_TTL, segment, &sealed).ok()
     }
 
     /// Handles an ICMP error about an encrypted session. One from the WAN is not authenticated, and can only lower the MTU.

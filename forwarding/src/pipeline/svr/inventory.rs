@@ -44,7 +44,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn send_session_list(&mut self, peer: &Name, port: u16, list: &[u8]) -> Option<()> {
         let mut paths = self.peers().usable_paths(peer.as_str());
         let path = paths.find(|it| it.state.capabilities.has(Capabilities::INVENTORY))?;
-        let by = self.out_of_band_route(path)?;
+        let route = self.out_of_band_route(path)?;
         let header = Header {
             control: Some(ControlType::INVENTORY),
             responder_port: Some(port),
@@ -54,6 +54,6 @@ impl<O: Outbox> Pipeline<'_, O> {
         svr.payload_buffer.clear();
         svr.append_signed((self.env, path), (header, &Attributes::default()), list)
             .ok()?;
-        self.send_signed(&by).then_some(())
+        self.send_signed(&route).then_some(())
     }
 }

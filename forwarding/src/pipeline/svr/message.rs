@@ -82,6 +82,12 @@ impl VerifiedMetadata<'_> {
         Some((self.stamp().sent_us, short_session_id(uuid)))
     }
 
+    /// Whether the peer sent this metadata after all other metadata that `session` has received.
+    pub(super) fn is_newest_for(&self, session: &session::Session) -> bool {
+        let state = session.svr_state();
+        state.is_some_and(|it| it.handshake.is_newest(self.stamp()))
+    }
+
     pub(super) fn stamp(&self) -> MessageStamp {
         MessageStamp {
             peer_process_seen_at: self.path.state.peer_process_seen_at,
@@ -101,18 +107,15 @@ impl VerifiedMetadata<'_> {
     /// The second path for packet duplication that the metadata names; `None` for a TCP session.
     pub(super) fn duplicate_path(&self) -> Option<PathId> {
         let (_, context) = self.role_and_flow()?;
-        self.attributes
-            .duplicate_path
-            .filter(|_| context.protocol != Protocol::TCP)
+        let path = self.attributes.duplicate_path;
+        path.filter(|_| context.protocol != Protocol::TCP)
     }
 
     /// The event that this metadata causes in the session's handshake state machine.
     pub(super) fn handshake_event(&self) -> Option<Event> {
-        let says_stop = self
-            .header
-            .disable_forward
-            .or(self.attributes.disable_forward);
-        match (self.header.control, self.header.health_check) {
+        let (header, attributes) = (&self.header, &self.attributes);
+        let says_stop = header.disable_forward.or(attributes.disable_forward);
+        match (header.control, header.health_check) {
             // Out of band, an initiator uses this request to report that it has left the waypoints.
             (Some(ControlType::EnableMetadata), _)
                 if self.is_out_of_band() && self.attributes.forward.is_some() =>

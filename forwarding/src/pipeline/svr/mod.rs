@@ -64,9 +64,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     /// Whether a peer may still resend the session of a connection that has none here.
     pub(super) fn is_awaiting_peer_recovery(&self) -> bool {
         let peers = &self.env.peers;
-        let is_new = peers
-            .active_since
-            .is_none_or(|since| self.env.now < since + PEER_RECOVERY_WINDOW);
+        let since = peers.active_since;
+        let is_new = since.is_none_or(|since| self.env.now < since + PEER_RECOVERY_WINDOW);
         is_new && peers.is_recovery_enabled() && !peers.paths.is_empty()
     }
 
@@ -79,10 +78,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         // Just after a takeover, the first shard has not replaced the guard yet.
         if self.peers().active_since.is_none() && self.env.roles[types::GroupId::First].is_active()
         {
-            return path
-                .plan
-                .security
-                .initial_replay_cutoff_us(self.env.unix_ms);
+            let security = &path.plan.security;
+            return security.initial_replay_cutoff_us(self.env.unix_ms);
         }
         path.replay.horizon_us()
     }
@@ -126,7 +123,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             interface: giid,
             neighbor,
         };
-        let routed = || self.env.route(remote, key, |it| it == giid);
+        let routed = || self.env.decider().route(remote, key, |it| it == giid);
         on_link.or(path.plan.gateway).map(via).or_else(routed)
     }
 
@@ -135,10 +132,10 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     fn step_handshake(&mut self, slot: Slot, event: Event) -> Option<MetadataMessage> {
         let before = self.state.table.handshake_mut(slot).map(|it| it.state());
         let step = self.state.table.step_handshake(slot, event, self.env.now);
-        if let Some(note) = step.health_event
+        if let Some(health) = step.health_event
             && let Some(path) = self.path_of(slot)
         {
-            path.counters.count_recovery_event(note);
+            path.counters.count_recovery_event(health);
         }
         let state = self.state.table.handshake_mut(slot).map(|it| it.state());
         if matches!(

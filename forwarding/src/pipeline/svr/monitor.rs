@@ -31,26 +31,22 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         // A session that the peer has never acknowledged still sends its context with its packets.
         let was_known = self.peering(slot).is_some_and(|it| it.remote.is_some());
-        let lost_at = path
-            .state
-            .sessions_lost_at
-            .max(self.missed_takeover(slot, path));
-        let lost = lost_at
-            .filter(|_| was_known && peers.is_recovery_enabled())
-            .map(Event::PeerRestarted);
-        let signal = lost.and_then(|lost| self.step_handshake(slot, lost));
-        let signal = signal.or_else(|| self.step_handshake(slot, Event::Tick));
-        let Some(signal) = signal else {
+        let takeover_at = self.missed_takeover(slot, path);
+        let lost_at = path.state.sessions_lost_at.max(takeover_at);
+        let lost_at = lost_at.filter(|_| was_known && peers.is_recovery_enabled());
+        let message = lost_at.and_then(|at| self.step_handshake(slot, Event::PeerRestarted(at)));
+        let message = message.or_else(|| self.step_handshake(slot, Event::Tick));
+        let Some(message) = message else {
             return self.keep_alive(slot, path).is_some();
         };
         self.state.svr.keep_monitoring(self.env.now);
         let state = self.state.table.handshake_mut(slot).map(|it| it.state());
-        let channel = if matches!(state, Some(State::Moving(_))) {
+        let route = if matches!(state, Some(State::Moving(_))) {
             self.in_band_route(slot, TcpNumbers::default())
         } else {
             self.out_of_band_route(path)
         };
-        channel.is_some_and(|channel| self.send_metadata((slot, path), signal, &channel))
+        route.is_some_and(|route| self.send_metadata((slot, path), message, &route))
     }
 
     /// The time of the peer's takeover, if its new active node has not listed this session.
@@ -69,14 +65,13 @@ impl<O: Outbox> Pipeline<'_, O> {
             && peering.transport() == Protocol::UDP
             && peering.remote.is_some()
             && !session.is_closed();
-        let interval = path
-            .keepalive_interval(peering.encrypted)
-            .filter(|_| is_needed)?;
+        let interval = path.keepalive_interval(peering.encrypted);
+        let interval = interval.filter(|_| is_needed)?;
         let (handshake, now) = (self.state.table.handshake_mut(slot)?, self.env.now);
         handshake.take_keepalive(interval, now).then_some(())?;
-        let channel = self.in_band_route(slot, TcpNumbers::default())?;
+        let route = self.in_band_route(slot, TcpNumbers::default())?;
         let check = MetadataMessage::Check(HealthCheck::Request);
-        self.send_metadata((slot, path), check, &channel)
+        self.send_metadata((slot, path), check, &route)
             .then_some(())
     }
 
@@ -100,9 +95,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         let direction = peered.peering.end.from_peer();
         let is_offloaded = session.is_offloaded(direction);
         let offloaded = is_offloaded.then(|| fast_path_usage(&*self.out, session, direction));
-        let last_received_at = offloaded
-            .and_then(|it| it.last_packet_at)
-            .unwrap_or(last_received_at);
+        let offloaded_at = offloaded.and_then(|it| it.last_packet_at);
+        let last_received_at = offloaded_at.unwrap_or(last_received_at);
         if let Some(handshake) = self.state.table.handshake_mut(slot) {
             handshake.record_received(last_received_at);
         }

@@ -27,19 +27,18 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// that waited for neighbour resolution.
     pub(crate) fn maintain_paths(&mut self) {
         let (env, plan) = (self.env, &self.env.topology.plan.peers);
-        let has_role = env.roles[GroupId::First].is_active();
+        let is_active = env.roles[GroupId::First].is_active();
         let published = env.shared.peers.load();
-        if !Arc::ptr_eq(&published.plan, plan) || published.active_since.is_some() != has_role {
+        if !Arc::ptr_eq(&published.plan, plan) || published.active_since.is_some() != is_active {
             let mut former = std::mem::take(&mut self.state.svr.path_machines);
-            if !has_role {
+            if !is_active {
                 // A node that steps down keeps its sessions, and receives their changes by replication.
                 let peers = former.iter().map(|(it, _)| &it.plan().peer);
                 env.shared.inherited_peers.add(peers);
             }
-            for path in plan.paths.iter().filter(|_| has_role) {
-                let kept = former
-                    .iter_mut()
-                    .position(|(it, _)| it.try_update_plan(path));
+            for path in plan.paths.iter().filter(|_| is_active) {
+                let mut machines = former.iter_mut();
+                let kept = machines.position(|(it, _)| it.try_update_plan(path));
                 let fresh = || PeerPath::new(Arc::clone(path), rand::random(), env.now);
                 let machine =
                     kept.map_or_else(|| (fresh(), None), |index| former.swap_remove(index));
@@ -94,10 +93,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         let (_, payload) = packet.ip.split_l4(packet.frame);
         let mut offsets = [0, wire::bfd::PACKET_LEN].into_iter();
         let offset = offsets.find(|at| payload.get(*at..).is_some_and(has_cookie))?;
-        let elsewhere = self
-            .hand_to_shard(ShardIndex(0), packet, PipelineStage::AtOwner(*key))
-            .transpose();
-        Some(elsewhere.unwrap_or_else(|| {
+        let elsewhere = self.hand_to_shard(ShardIndex(0), packet, PipelineStage::AtOwner(*key));
+        Some(elsewhere.transpose().unwrap_or_else(|| {
             let (_, payload) = packet.ip.split_l4(packet.frame);
             self.receive_path_message(interface, key, payload, offset)
                 .map(|()| Outcome::Consumed)
@@ -113,27 +110,27 @@ impl<O: Outbox> Pipeline<'_, O> {
         payload: &[u8],
         offset: usize,
     ) -> Result<(), DropReason> {
-        const MALFORMED_METADATA: DropReason = DropReason::MetadataMalformed;
-        let (bfd, metadata) = payload.split_at_checked(offset).ok_or(MALFORMED_METADATA)?;
-        let block = MetadataBlock::read(metadata).map_err(|_| MALFORMED_METADATA)?;
+        const MALFORMED: DropReason = DropReason::MetadataMalformed;
+        let (bfd, metadata) = payload.split_at_checked(offset).ok_or(MALFORMED)?;
+        let block = MetadataBlock::read(metadata).map_err(|_| MALFORMED)?;
         let control = (offset > 0).then(|| wire::bfd::decode(bfd)).transpose();
-        let (control, header) = (control.map_err(|_| MALFORMED_METADATA)?, block.header);
+        let (control, header) = (control.map_err(|_| MALFORMED)?, block.header);
         let index = self.find_path_index(interface, key, &header, control);
         let peers = self.env.shared.peers.load_full();
         let found = index.and_then(|index| Some((index, peers.paths.get(index)?)));
         let (index, path) = found.ok_or(DropReason::UnknownPeer)?;
-        let clear = &mut self.state.svr.plaintext;
+        let plaintext = &mut self.state.svr.plaintext;
         let security = &path.plan.security;
-        let opened = security.verify_and_read(payload, &block, self.env.unix_ms, clear);
-        opened.inspect_err(|_| path.counters.increment(PathCounter::Forged))?;
+        let opened = security.verify_and_read(payload, &block, self.env.unix_ms, plaintext);
+        opened.inspect_err(|_| path.count(PathCounter::Forged))?;
         match (control, header.probe, header.probe_reply) {
             (Some(control), ..) => {
-                let hello = parse_hello(control, key.src, &header).ok_or(MALFORMED_METADATA)?;
+                let hello = parse_hello(control, key.src, &header).ok_or(MALFORMED)?;
                 if !self.is_fresh_hello(index, &hello) {
-                    path.counters.increment(PathCounter::Stale);
+                    path.count(PathCounter::Stale);
                     return Err(DropReason::MetadataStale);
                 }
-                path.counters.increment(PathCounter::ReceivedHello);
+                path.count(PathCounter::ReceivedHello);
                 let machine = self.state.svr.path_machines.get(index);
                 if machine
                     .is_some_and(|(it, _)| control.your_discriminator == Some(it.discriminator()))
@@ -144,10 +141,10 @@ impl<O: Outbox> Pipeline<'_, O> {
                 self.step_path(index, Event::Hello(hello));
             }
             (None, Some(probe), _) => {
-                let sent_us = header.sent_us.ok_or(MALFORMED_METADATA)?;
+                let sent_us = header.sent_us.ok_or(MALFORMED)?;
                 let machine = self.state.svr.path_machines.get_mut(index);
                 if !machine.is_some_and(|(it, _)| it.accept_probe(sent_us)) {
-                    path.counters.increment(PathCounter::Stale);
+                    path.count(PathCounter::Stale);
                     return Err(DropReason::MetadataStale);
                 }
                 let header = Header {
@@ -157,7 +154,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 self.send_on_path(index, &[], header);
             }
             (None, None, Some(probe)) => self.step_path(index, Event::ProbeReply(probe)),
-            (None, None, None) => return Err(MALFORMED_METADATA),
+            (None, None, None) => return Err(MALFORMED),
         }
         Ok(())
     }
@@ -180,13 +177,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         header: &Header<'_>,
         control: Option<ControlPacket>,
     ) -> Option<usize> {
-        let machines = self
-            .state
-            .svr
-            .path_machines
-            .iter()
-            .map(|(it, _)| it)
-            .enumerate();
+        let machines = self.state.svr.path_machines.iter();
+        let machines = machines.map(|(it, _)| it).enumerate();
         let candidates = machines.filter(|(_, it)| {
             let plan = it.plan();
             (plan.interface, plan.local, Some(plan.peer.as_str()))
@@ -245,9 +237,8 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn send_hello(&mut self, index: usize, control: ControlPacket) {
         let plan = &self.env.topology.plan;
         let name = plan.peers.router.as_str().bytes();
-        let [a, b, c, d, ..] = name
-            .fold(0, |sum, byte| splitmix64(sum ^ u64::from(byte)))
-            .to_be_bytes();
+        let hash = name.fold(0, |sum, byte| splitmix64(sum ^ u64::from(byte)));
+        let [a, b, c, d, ..] = hash.to_be_bytes();
         let machine = self.state.svr.path_machines.get(index);
         let header = Header {
             capabilities: Some(Capabilities::SUPPORTED),
@@ -280,17 +271,17 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Sends signed metadata, preceded by the bytes `front`, on the peer path at `index`. Returns whether it was sent.
     fn send_on_path(&mut self, index: usize, front: &[u8], header: Header<'_>) -> bool {
         let peers = self.env.shared.peers.load_full();
-        let path = peers.paths.get(index);
-        let Some((path, channel)) =
-            path.and_then(|path| Some((path, self.out_of_band_route(path)?)))
-        else {
+        let Some(path) = peers.paths.get(index) else {
+            return false;
+        };
+        let Some(route) = self.out_of_band_route(path) else {
             return false;
         };
         let svr = &mut self.state.svr;
         svr.payload_buffer.clear();
         svr.payload_buffer.extend(front);
         let sealed = svr.append_signed((self.env, path), (header, &Attributes::default()), &[]);
-        sealed.is_ok() && self.send_signed(&channel)
+        sealed.is_ok() && self.send_signed(&route)
     }
 
     fn publish_peers(&mut self) {
@@ -299,17 +290,17 @@ impl<O: Outbox> Pipeline<'_, O> {
         // Each path detects a peer's restart at a different time, but a session's messages need one order over all
         // paths, so use the latest time. Removed paths count too: with an earlier time, all of the peer's messages
         // would look stale.
-        let mut met = BTreeMap::new();
+        let mut seen_at = BTreeMap::new();
         let machines = self.state.svr.path_machines.iter();
         let now = machines.map(|(it, _)| (&it.plan().peer, it.state().peer_process_seen_at));
         let paths = former.paths.iter();
         let before = paths.map(|it| (&it.plan.peer, it.state.peer_process_seen_at));
         for (peer, at) in now.chain(before) {
-            let latest = met.entry(peer).or_default();
+            let latest = seen_at.entry(peer).or_default();
             *latest = at.max(*latest);
         }
-        let has_role = env.roles[GroupId::First].is_active();
-        let keeps_guards = !has_role || former.active_since.is_some();
+        let is_active = env.roles[GroupId::First].is_active();
+        let keeps_guards = !is_active || former.active_since.is_some();
         let kept = former.paths.iter().filter(|_| keeps_guards);
         let mut guards: BTreeMap<_, _> = kept
             .map(|it| (it.plan.peer.clone(), Arc::clone(&it.replay)))
@@ -317,7 +308,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         let path = |(index, plan): (usize, &Arc<svr::PathPlan>)| {
             let machine = self.state.svr.path_machines.get(index);
             let known = former.paths.iter().find(|it| it.plan.is_same_path(plan));
-            let state = machine.map_or(PathState::unknown(plan, env.now), |(it, _)| it.state());
+            let mut state = machine.map_or(PathState::unknown(plan, env.now), |(it, _)| it.state());
+            if let Some(at) = seen_at.get(&plan.peer) {
+                state.peer_process_seen_at = *at;
+            }
             let horizon_us = plan.security.initial_replay_cutoff_us(env.unix_ms);
             let guard = guards
                 .entry(plan.peer.clone())
@@ -326,19 +320,14 @@ impl<O: Outbox> Pipeline<'_, O> {
                 plan: Arc::clone(plan),
                 replay: Arc::clone(guard),
                 mtu: known.map(|it| Arc::clone(&it.mtu)).unwrap_or_default(),
-                state: PathState {
-                    peer_process_seen_at: met
-                        .get(&plan.peer)
-                        .map_or(state.peer_process_seen_at, |it| *it),
-                    ..state
-                },
+                state,
                 counters: known.map(|it| Arc::clone(&it.counters)).unwrap_or_default(),
             }
         };
         env.shared.peers.store(Arc::new(Peers {
             plan: Arc::clone(plan),
             paths: plan.paths.iter().enumerate().map(path).collect(),
-            active_since: has_role.then(|| former.active_since.unwrap_or(env.now)),
+            active_since: is_active.then(|| former.active_since.unwrap_or(env.now)),
         }));
         self.divert_failed_paths();
         self.out.wake_all_workers();
@@ -346,13 +335,12 @@ impl<O: Outbox> Pipeline<'_, O> {
 }
 
 fn parse_hello(control: ControlPacket, from: Endpoint, header: &Header<'_>) -> Option<Hello> {
+    let age_ms = header.restarted_ms;
     Some(Hello {
         control,
         from,
         sender: header.sender_id?,
-        fresh_start_age: header
-            .restarted_ms
-            .map(|it| Duration::from_millis(it.into())),
+        fresh_start_age: age_ms.map(|it| Duration::from_millis(it.into())),
         sent_us: header.sent_us?,
         observed_local: header.observed_source,
         capabilities: header.capabilities.unwrap_or_default(),
@@ -363,7 +351,7 @@ fn report_path_change(path: &PathSnapshot, before: &PathState) {
     let (peer, interface, now) = (&path.plan.peer, &path.plan.interface_name, &path.state);
     // On first contact every new router looks restarted, which is not reported.
     if now.sessions_lost_at != before.sessions_lost_at && before.observed_local.is_some() {
-        path.counters.increment(PathCounter::PeerRestart);
+        path.count(PathCounter::PeerRestart);
         tracing::warn!(%peer, %interface, "peer restarted and may have lost its sessions");
     }
     if now.nat_remapped_at != before.nat_remapped_at {
@@ -371,7 +359,7 @@ fn report_path_change(path: &PathSnapshot, before: &PathState) {
         tracing::info!(%peer, %interface, %address, "peer's NAT port changed");
     }
     if now.status == Status::Down && matches!(before.status, Status::Up | Status::HoldDown) {
-        path.counters.increment(PathCounter::Flap);
+        path.count(PathCounter::Flap);
     }
     if now.status != before.status {
         let (address, status) = (now.remote, now.status.as_str());

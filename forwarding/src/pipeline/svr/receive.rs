@@ -29,9 +29,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if let Some(hit) = known.filter(|hit| self.peer_session(hit.slot).is_some()) {
             return self.handle_peer_session_packet(interface, packet, key, hit);
         }
-        self.peers()
-            .paths_at(interface.plan.giid, key.dst.ip)
-            .next()?;
+        let peers = self.peers();
+        peers.paths_at(interface.plan.giid, key.dst.ip).next()?;
         let is_whole = packet.ip.fragment.is_none();
         // The SVR control port takes precedence, even if source NAT has allocated the same port.
         if (key.protocol, key.dst.port) == (Protocol::UDP, PORT) && is_whole {
@@ -48,7 +47,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if is_whole && has_cookie(payload) && !payload.starts_with(&EMPTY_METADATA) {
             return Some(self.receive_session_metadata(interface, packet, key, None));
         }
-        let mut paths = self.peers().paths_at(interface.plan.giid, key.dst.ip);
+        let mut paths = peers.paths_at(interface.plan.giid, key.dst.ip);
         let path = paths.find(|path| path.leads_to(key.src.ip))?;
         Some(self.handle_unknown_waypoint(packet, key, path))
     }
@@ -147,9 +146,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         key: &FlowKey,
         matched: Option<Slot>,
     ) -> Result<Outcome, DropReason> {
-        let mut clear = std::mem::take(&mut self.state.svr.plaintext);
-        let processed = self.process_metadata((interface, packet), key, matched, &mut clear);
-        self.state.svr.plaintext = clear;
+        let mut plaintext = std::mem::take(&mut self.state.svr.plaintext);
+        let processed = self.process_metadata((interface, packet), key, matched, &mut plaintext);
+        self.state.svr.plaintext = plaintext;
         let (step, context) = processed?;
         let outcome = match step {
             MetadataOutcome::Data { hit, data, .. }
@@ -196,12 +195,12 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             && matched.is_none()
             && key.dst.port != PORT
         {
-            path.counters.increment(PathCounter::Stale);
+            path.count(PathCounter::Stale);
             return Err(DropReason::MetadataStale);
         }
         // Otherwise an eavesdropper could deliver a copy first, or open the session from another address.
         if matched.is_none() && !path.leads_to(key.src.ip) {
-            path.counters.increment(PathCounter::Stale);
+            path.count(PathCounter::Stale);
             return Err(DropReason::UnknownPeer);
         }
         Ok(path)
@@ -212,16 +211,15 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         (interface, packet): (&Interface, &Packet<'_>),
         key: &FlowKey,
         matched: Option<Slot>,
-        clear: &mut Vec<u8>,
+        plaintext: &mut Vec<u8>,
     ) -> Result<(MetadataOutcome, Option<PendingReplayEntry<'a>>), DropReason> {
         let (_, payload) = packet.ip.split_l4(packet.frame);
         let block = MetadataBlock::read(payload).map_err(|_| DropReason::MetadataMalformed)?;
         let header = block.header;
         let path = self.path_of_sender(interface, &header, key, matched)?;
         let security = &path.plan.security;
-        let opened = security.verify_and_read(payload, &block, self.env.unix_ms, clear);
-        let (attributes, data) =
-            opened.inspect_err(|_| path.counters.increment(PathCounter::Forged))?;
+        let opened = security.verify_and_read(payload, &block, self.env.unix_ms, plaintext);
+        let (attributes, data) = opened.inspect_err(|_| path.count(PathCounter::Forged))?;
         let metadata = VerifiedMetadata {
             header,
             attributes,
@@ -232,7 +230,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let is_inventory = header.control == Some(ControlType::INVENTORY);
         let is_old = metadata.stamp().sent_us < self.replay_horizon_us(path);
         if is_inventory && is_old || context.is_some_and(|it| is_old || path.replay.has_seen(it)) {
-            path.counters.increment(PathCounter::Stale);
+            path.count(PathCounter::Stale);
             return Err(DropReason::MetadataStale);
         }
         if is_inventory {
@@ -243,13 +241,13 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         }
         let slot = self.apply_metadata((interface, packet), &metadata, matched);
         if slot == Err(DropReason::MetadataStale) {
-            path.counters.increment(PathCounter::Stale);
+            path.count(PathCounter::Stale);
         }
         let Some(slot) = slot? else {
             return Ok((MetadataOutcome::Done(Outcome::Waiting), None));
         };
-        path.counters.increment(PathCounter::MetadataRemoved);
-        let end = self.peer_session(slot).map(|(_, peering)| peering.end);
+        path.count(PathCounter::MetadataRemoved);
+        let end = self.peering(slot).map(|it| it.end);
         let carries = header.control.is_none()
             && (!metadata.is_out_of_band() || metadata.has_sequence_number());
         let begin = payload.len() - block.rest.len();
@@ -276,9 +274,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         metadata: &VerifiedMetadata<'_>,
         matched: Option<Slot>,
     ) -> Result<Option<Slot>, DropReason> {
-        let event = metadata
-            .handshake_event()
-            .ok_or(DropReason::MetadataMalformed)?;
+        let event = metadata.handshake_event();
+        let event = event.ok_or(DropReason::MetadataMalformed)?;
         let named = metadata.header.responder_port.and_then(WaypointPort::new);
         if !metadata.is_out_of_band() && named != WaypointPort::of_arriving(&metadata.key) {
             return Err(DropReason::MetadataStale);
@@ -339,11 +336,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         matched: Option<Slot>,
         event: Event,
     ) -> Option<Slot> {
-        let out_of_band = || {
-            self.find_by_context(metadata)
-                .filter(|_| metadata.is_out_of_band())
-        };
-        let slot = matched.or_else(out_of_band)?;
+        let by_context = || self.find_by_context(metadata);
+        let slot = matched.or_else(|| by_context().filter(|_| metadata.is_out_of_band()))?;
         let (_, peering) = self.peer_session(slot)?;
         // The sender of an enable-metadata request may not know the session's UUID or its latest move.
         let is_match = match (event, metadata.attributes.uuid) {
@@ -377,10 +371,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             if !self.peers().is_recovery_enabled() && !metadata.is_out_of_band() {
                 return Err(DropReason::MetadataStale);
             }
-            metadata
-                .path
-                .counters
-                .increment(PathCounter::ReceivedEnableMetadata);
+            metadata.path.count(PathCounter::ReceivedEnableMetadata);
         } else if event != Event::WaypointsAbandoned {
             self.state.table.update_peering(slot, |it| {
                 it.remote = metadata.remote_state(it.end).or(it.remote);
@@ -389,18 +380,18 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
                 }
             });
         }
-        let Some(signal) = self.step_handshake(slot, event) else {
+        let Some(message) = self.step_handshake(slot, event) else {
             return Ok(());
         };
         let numbers = metadata.header.tcp_numbers;
-        let reply_route = match numbers.filter(|_| signal == MetadataMessage::Context) {
+        let reply_route = match numbers.filter(|_| message == MetadataMessage::Context) {
             Some(numbers) => self
                 .path_of(slot)
                 .zip(self.in_band_route(slot, numbers.reversed())),
             None => Some(metadata.path).zip(PacketRoute::reply_to(packet.ingress, &packet.ip)),
         };
-        if let Some((path, channel)) = reply_route {
-            self.send_metadata((slot, path), signal, &channel);
+        if let Some((path, route)) = reply_route {
+            self.send_metadata((slot, path), message, &route);
         }
         Ok(())
     }

@@ -28,13 +28,12 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         encrypted: bool,
     ) -> Result<SessionSetup, DropReason> {
         let reverse = self.env.decider().reverse_hop(interface, key)?;
-        let is_able = |it: &PathSnapshot| !encrypted || it.state.may_encrypt();
-        let Some(path) = self.best_path(preference, key, |it| {
-            is_able(it) && self.has_free_waypoints(it)
-        }) else {
+        let can_carry = |it: &PathSnapshot| !encrypted || it.state.may_encrypt();
+        let has_room = |it: &PathSnapshot| can_carry(it) && self.has_free_waypoints(it);
+        let Some(path) = self.best_path(preference, key, has_room) else {
             self.best_path(preference, key, |_| true)
                 .ok_or(DropReason::PeerDown)?;
-            let full = self.best_path(preference, key, is_able);
+            let full = self.best_path(preference, key, can_carry);
             return Err(full.map_or(DropReason::EncryptionMismatch, |_| {
                 DropReason::WaypointConflict
             }));
@@ -99,9 +98,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let env = self.env;
         let (session, peering) = self.peer_session(slot)?;
         let (context, current_hops) = (peering.context, session.hops());
-        let home = env
-            .topology
-            .by_giid(session.ingress_interface(Direction::Forward))?;
+        let ingress = session.ingress_interface(Direction::Forward);
+        let home = env.topology.by_giid(ingress)?;
         let (verdict, _) = self.reclassify_session(session, &ingress_of(home), None)?;
         let Route::SvrPeers(preference) = verdict.route else {
             return None;
@@ -112,12 +110,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         // A session leaves a failed path even if the other paths are at their waypoint limit.
         let is_gone = present
             .is_none_or(|it| it.state.status == Status::Down || !preference.allows(&it.plan));
-        let is_able = |it: &PathSnapshot| !peering.encrypted || it.state.may_encrypt();
-        let best = self.best_path(preference, &context, |it| {
-            is_able(it) && self.has_free_waypoints(it)
-        });
+        let can_carry = |it: &PathSnapshot| !peering.encrypted || it.state.may_encrypt();
+        let has_room = |it: &PathSnapshot| can_carry(it) && self.has_free_waypoints(it);
+        let best = self.best_path(preference, &context, has_room);
         let best =
-            best.or_else(|| self.best_path(preference, &context, |it| is_gone && is_able(it)));
+            best.or_else(|| self.best_path(preference, &context, |it| is_gone && can_carry(it)));
         let leaves = |to: &&PathSnapshot| {
             present.is_none_or(|from| {
                 preference.should_move((&from.plan, &from.state), (&to.plan, &to.state))
@@ -138,17 +135,16 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let second = self.choose_duplicate_path(preference, &context, present);
         // A node that has just taken over has not yet learned the IDs of its paths.
         let are_paths_known = || {
-            self.peers()
-                .usable_paths(peering.peer.as_str())
-                .all(|it| it.state.status != Status::Unknown)
+            let mut paths = self.peers().usable_paths(peering.peer.as_str());
+            paths.all(|it| it.state.status != Status::Unknown)
         };
         if second != peering.duplicate_path && !is_gone && are_paths_known() {
-            self.state
-                .table
-                .update_peering(slot, |it| it.duplicate_path = second);
+            let table = &mut self.state.table;
+            table.update_peering(slot, |it| it.duplicate_path = second);
             self.announce_context(slot, present);
         }
-        Some(reroute_if_changed(current_hops, Hops { forward, reverse }))
+        let wanted = Hops { forward, reverse };
+        Some(RevalidationResult::reroute_if_changed(current_hops, wanted))
     }
 
     fn revalidate_as_responder(&mut self, slot: Slot) -> Option<RevalidationResult> {
@@ -182,7 +178,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             Event::PathDown
         };
         self.step_handshake(slot, event);
-        Some(reroute_if_changed(current_hops, Hops { forward, reverse }))
+        let wanted = Hops { forward, reverse };
+        Some(RevalidationResult::reroute_if_changed(current_hops, wanted))
     }
 
     fn move_to_path(
@@ -208,11 +205,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             // which may stay idle for long: a peer that restarts meanwhile would assume that the new waypoints are
             // open.
             let is_predictable = to.is_direct() && transport != Protocol::TCP;
-            if let Some(far) = peering.remote.as_mut().filter(|_| is_predictable) {
-                far.view = view.mirrored();
+            if let Some(remote) = peering.remote.as_mut().filter(|_| is_predictable) {
+                remote.view = view.mirrored();
             }
         });
-        to.counters.increment(PathCounter::SessionMoved);
+        to.count(PathCounter::SessionMoved);
         if transport != Protocol::TCP {
             self.announce_context(slot, to);
             return Some(());
@@ -220,8 +217,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         self.step_handshake(slot, Event::Moved);
         // A TCP packet needs sequence numbers, so the session moves with its next segment in either direction. A
         // responder whose path is down requests metadata by itself; any other is prompted here.
-        if !is_gone && let Some(channel) = self.out_of_band_route(to) {
-            self.send_metadata((slot, to), MetadataMessage::EnableMetadata, &channel);
+        if !is_gone && let Some(route) = self.out_of_band_route(to) {
+            self.send_metadata((slot, to), MetadataMessage::EnableMetadata, &route);
         }
         Some(())
     }
@@ -229,8 +226,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     /// Sends an SVR session's context to the peer in band. The session monitor retransmits it until it is acknowledged.
     fn announce_context(&mut self, slot: Slot, path: &PathSnapshot) {
         self.step_handshake(slot, Event::DatagramSessionMoved);
-        if let Some(channel) = self.in_band_route(slot, TcpNumbers::default()) {
-            self.send_metadata((slot, path), MetadataMessage::Context, &channel);
+        if let Some(route) = self.in_band_route(slot, TcpNumbers::default()) {
+            self.send_metadata((slot, path), MetadataMessage::Context, &route);
         }
     }
 
@@ -277,14 +274,6 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let view = view(port.ok_or(DropReason::WaypointConflict)?);
         let hop = self.hop_on(path, &view.inbound_key(transport).reversed());
         Ok((view, hop.ok_or(DropReason::NoRoute)?))
-    }
-}
-
-fn reroute_if_changed(current_hops: Hops, wanted: Hops) -> RevalidationResult {
-    if wanted == current_hops {
-        RevalidationResult::Unchanged
-    } else {
-        RevalidationResult::Rerouted(wanted)
     }
 }
 

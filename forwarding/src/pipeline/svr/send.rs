@@ -97,24 +97,19 @@ impl SvrState {
             ..header
         };
         let (security, parts) = (&path.plan.security, (&header, attributes));
-        let sealed = security.write_signed(
-            &mut self.payload_buffer,
-            parts,
-            data,
-            env.unix_ms,
-            rand::random(),
-        );
+        let buffer = &mut self.payload_buffer;
+        let sealed = security.write_signed(buffer, parts, data, env.unix_ms, rand::random());
         sealed.map_err(|_| DropReason::MetadataMalformed)
     }
 }
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Fills the payload buffer with signed SVR metadata of the kind `signal` about a session, followed by `data`.
+    /// Fills the payload buffer with signed SVR metadata of the kind `message` about a session, followed by `data`.
     /// `header` has the per-packet fields.
     pub(super) fn build_payload(
         &mut self,
         (slot, path): (Slot, &PathSnapshot),
-        signal: MetadataMessage,
+        message: MetadataMessage,
         mut header: Header<'_>,
         data: &[u8],
     ) -> Result<(), DropReason> {
@@ -133,13 +128,13 @@ impl<O: Outbox> Pipeline<'_, O> {
             SvrRole::Initiator => attributes.forward = Some(peering.context),
             SvrRole::Responder => attributes.reverse = Some(peering.context.reversed()),
         }
-        attributes.receiver_view = peering.remote.map(|far| far.view);
+        attributes.receiver_view = peering.remote.map(|remote| remote.view);
         attributes.sender_view = Some(view);
         attributes.translated_source = match peering.end {
-            SvrRole::Initiator => peering.remote.and_then(|far| far.translated),
+            SvrRole::Initiator => peering.remote.and_then(|remote| remote.translated),
             SvrRole::Responder => session.source_nat_mapping().map(|(_, outside)| outside),
         };
-        match signal {
+        match message {
             MetadataMessage::Context => {
                 attributes.tenant =
                     Some(session.tenant().map_or(GLOBAL_TENANT, types::Name::as_str));
@@ -159,11 +154,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             MetadataMessage::EnableMetadata => header.control = Some(ControlType::EnableMetadata),
             MetadataMessage::SequenceNumber(number) => {
                 header.sequence = Some(number);
-                (
-                    attributes.waypoint_moves,
-                    attributes.sender_view,
-                    attributes.receiver_view,
-                ) = (None, None, None);
+                attributes.waypoint_moves = None;
+                (attributes.sender_view, attributes.receiver_view) = (None, None);
             }
         }
         let svr = &mut self.state.svr;
@@ -186,7 +178,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let built = self.build_payload((slot, path), message, header, &[]);
         let is_sent = built.is_ok() && self.send_signed(route);
         if is_sent {
-            path.counters.increment(PathCounter::MetadataAdded);
+            path.count(PathCounter::MetadataAdded);
         }
         is_sent
     }
@@ -195,17 +187,14 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// built.
     pub(super) fn send_signed(&mut self, route: &PacketRoute) -> bool {
         let state = &mut *self.state;
-        let frame = route.frame_parts(
-            SIGNED_METADATA_TTL,
-            TcpHeaderSource::Generated(route.tcp_numbers),
-            &state.svr.payload_buffer,
-        );
-        let is_made = rebuild_frame(&mut state.frame_buffer, &frame).is_some();
-        if is_made {
+        let segment = TcpHeaderSource::Generated(route.tcp_numbers);
+        let frame = route.frame_parts(SIGNED_METADATA_TTL, segment, &state.svr.payload_buffer);
+        let is_built = rebuild_frame(&mut state.frame_buffer, &frame).is_some();
+        if is_built {
             self.out
                 .transmit(route.egress, &state.frame_buffer, Offload::None);
         }
-        is_made
+        is_built
     }
 
     /// The out-of-band route of a path, between the two routers' SVR control ports.
@@ -215,11 +204,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             dst: path.state.remote,
             protocol: Protocol::UDP,
         };
-        let channel = self.resolve_route(self.hop_on(path, &key)?, key)?;
-        Some(PacketRoute {
-            tos: TOS_CONTROL,
-            ..channel
-        })
+        let mut route = self.resolve_route(self.hop_on(path, &key)?, key)?;
+        route.tos = TOS_CONTROL;
+        Some(route)
     }
 
     /// The in-band route of a session, between its waypoints.
@@ -230,12 +217,10 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Option<PacketRoute> {
         let (session, peering) = self.peer_session(slot)?;
         let direction = peering.end.to_peer();
-        let channel =
-            self.resolve_route(session.hop(direction), session.outgoing_key(direction))?;
-        Some(PacketRoute {
-            tcp_numbers,
-            ..channel
-        })
+        let (hop, key) = (session.hop(direction), session.outgoing_key(direction));
+        let mut route = self.resolve_route(hop, key)?;
+        route.tcp_numbers = tcp_numbers;
+        Some(route)
     }
 
     /// The route for packets with `key` through `hop`. If the neighbour is unresolved, requests its resolution and

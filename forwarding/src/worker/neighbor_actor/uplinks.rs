@@ -5,6 +5,7 @@ use types::Instant;
 use super::{EventOrigin, NeighborActor};
 use crate::io::port::Offload;
 use crate::model::routing::ProbeTarget;
+use crate::model::scope::is_link_local_v6;
 use crate::neighbors::path_probes::PROBE_ECHO_ID;
 
 impl NeighborActor {
@@ -12,13 +13,13 @@ impl NeighborActor {
     /// probes, because the source is the virtual address.
     pub(super) fn probe_paths(&mut self, now: Instant) {
         let routing = self.shared.routing.load_full();
-        let parts = self.gates.forwarding_states();
+        let roles = self.gates.forwarding_states();
         let all = routing.next_hops.probe_targets.iter();
         let all = all.map(|(target, interval)| (*target, *interval));
         let targets: Vec<_> = all
             .filter(|(target, _)| {
                 let interface = self.topology.by_giid(target.hop.interface);
-                interface.is_some_and(|it| !it.plan.shared || parts[it.plan.group].is_active())
+                interface.is_some_and(|it| !it.plan.shared || roles[it.plan.group].is_active())
             })
             .collect();
         for (target, _) in &targets {
@@ -29,11 +30,8 @@ impl NeighborActor {
             };
             self.handle_neighbor_event(event, EventOrigin::Local, now);
         }
-        let due = self
-            .shared
-            .path_probes
-            .lock()
-            .take_due_probes(&targets, now);
+        let probes = &self.shared.path_probes;
+        let due = probes.lock().take_due_probes(&targets, now);
         for (target, sequence) in due {
             // A probe that cannot be sent counts as lost.
             self.send_probe(target, sequence);
@@ -47,11 +45,9 @@ impl NeighborActor {
     ) -> Option<()> {
         let interface = self.topology.by_giid(hop.interface)?;
         // Behind a link-local gateway, the source must still be routable.
-        let is_link_local =
-            matches!(hop.neighbor, std::net::IpAddr::V6(ip) if ip.is_unicast_link_local());
-        let source = interface
-            .source_for(if is_link_local { address } else { hop.neighbor })?
-            .ip;
+        let is_link_local = is_link_local_v6(hop.neighbor);
+        let peer = if is_link_local { address } else { hop.neighbor };
+        let source = interface.source_for(peer)?.ip;
         let from = (interface.forwarding_mac(address), source);
         let to = (self.machine.lookup(hop.interface, hop.neighbor)?, address);
         wire::build::echo_request(&mut self.state.scratch, from, to, (PROBE_ECHO_ID, sequence))?;
@@ -61,16 +57,15 @@ impl NeighborActor {
     }
 
     pub(super) fn announce_nat_addresses(&mut self) {
-        let parts = self.gates.forwarding_states();
+        let roles = self.gates.forwarding_states();
         for interface in &self.topology.interfaces {
-            let part = parts[interface.plan.group];
-            let epoch = part.epoch().filter(|_| part.is_active());
-            self.state
-                .nat_announcements
-                .send_due(interface, epoch, |frame| {
-                    self.tx_ports
-                        .queue_frame(interface.port, frame, Offload::None);
-                });
+            let role = roles[interface.plan.group];
+            let epoch = role.epoch().filter(|_| role.is_active());
+            let announcements = &mut self.state.nat_announcements;
+            announcements.send_due(interface, epoch, |frame| {
+                self.tx_ports
+                    .queue_frame(interface.port, frame, Offload::None);
+            });
         }
     }
 }
