@@ -67,7 +67,7 @@ pub(crate) struct AddressSets {
     state: watch::Sender<AddressSetState>,
     merged: watch::Sender<MergedSets>,
     fetched: watch::Sender<FetchedAddresses>,
-    /// The hash of the peer's index of fetched address lists, as sent in its last request.
+    /// The hash of the peer's [`CopyIndex`], as sent in its last request.
     peer_index_digest: watch::Sender<u64>,
 }
 
@@ -187,10 +187,8 @@ impl Actor for AddressSetActor {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.merge_at
-            .into_iter()
-            .chain(self.fetcher_restart_at)
-            .min()
+        let deadlines = [self.merge_at, self.fetcher_restart_at];
+        deadlines.into_iter().flatten().min()
     }
 
     async fn handle(&mut self, event: Event<AddressSetMessage>, now: Instant) {
@@ -233,18 +231,7 @@ impl AddressSetActor {
             AddressSetMessage::Fetched(key, copy, reply) => {
                 drop(reply.send(state.store_fetched(&key, copy)));
             }
-            AddressSetMessage::FetchFinished(key, error)
-                if state.source_settings.contains_key(&key) =>
-            {
-                let previous = state
-                    .fetch_results
-                    .insert(key.clone(), error.clone())
-                    .flatten();
-                if let Some(error) = error.filter(|it| previous.as_ref() != Some(it)) {
-                    tracing::warn!(%key, %error, "fetch failed; the last copy stays in use");
-                }
-            }
-            AddressSetMessage::FetchFinished(..) => {}
+            AddressSetMessage::FetchFinished(key, error) => state.record_fetch_result(&key, error),
             AddressSetMessage::FetcherEnded(result) => {
                 self.fetcher = None;
                 if let Err(error) = result {

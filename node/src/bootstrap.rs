@@ -178,14 +178,16 @@ impl MemberPaths {
     }
 
     fn write_secret(&self, name: &str, content: &str) -> anyhow::Result<()> {
-        let path = self.identity_file(name);
-        files::replace(&path, content, files::ReadAccess::Owner)
-            .with_context(|| format!("cannot write {}", path.display()))
+        self.write_file(name, content, files::ReadAccess::Owner)
     }
 
     fn write_public(&self, name: &str, content: &str) -> anyhow::Result<()> {
+        self.write_file(name, content, files::ReadAccess::Everybody)
+    }
+
+    fn write_file(&self, name: &str, text: &str, access: files::ReadAccess) -> anyhow::Result<()> {
         let path = self.identity_file(name);
-        files::replace(&path, content, files::ReadAccess::Everybody)
+        files::replace(&path, text, access)
             .with_context(|| format!("cannot write {}", path.display()))
     }
 }
@@ -233,10 +235,8 @@ fn setup_warnings(machine: &MachineArgs) -> String {
 fn unassigned_address_warning(machine: &MachineArgs) -> String {
     let links = machine.ha_links.iter().map(|link| link.local);
     let own = machine.addresses.iter().copied().chain(links);
-    let absent: BTreeSet<_> = own
-        .filter(is_unassigned)
-        .map(|own| own.ip().to_string())
-        .collect();
+    let absent = own.filter(is_unassigned);
+    let absent: BTreeSet<_> = absent.map(|own| own.ip().to_string()).collect();
     if absent.is_empty() {
         return String::new();
     }

@@ -11,13 +11,14 @@ use runtime::{Clock, Subsystem, watch};
 use self::dns::DnsDataPlane;
 use self::network::DhcpDataPlane;
 use crate::configuration::running::RunningConfig;
-use crate::process::site::{NodeIdentity, network_interfaces};
+use crate::plan::network_interfaces;
+use crate::process::site::NodeIdentity;
 
 pub(crate) const LEASE_FILE: &str = "dhcp.leases";
 
 pub(crate) type DhcpHandle = ::dhcp::Handle;
 
-pub(crate) fn start_pair(
+pub(crate) fn start(
     settings: Settings,
     (handle, site): (forwarding::Handle, NodeIdentity),
     (running, role_changes): (watch::Receiver<RunningConfig>, watch::Receiver<()>),

@@ -50,11 +50,8 @@ pub(crate) struct DoctorArgs {
 
 pub(crate) async fn run_doctor(args: DoctorArgs) -> ExitCode {
     let mut report = Report::default();
-    let site = MachineConfig::load(
-        args.config,
-        args.device,
-        &mut report.start_check("configuration"),
-    );
+    let mut check = report.start_check("configuration");
+    let site = MachineConfig::load(args.config, args.device, &mut check);
     if !site.is_witness() {
         let node = running::find_running_node(&site, &mut report.start_check("node")).await;
         kernel::check_kernel(&mut report.start_check("kernel"));

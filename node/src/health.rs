@@ -106,7 +106,6 @@ pub(crate) struct HealthMonitor {
 #[derive(Debug, Default)]
 pub(crate) struct HealthState {
     evaluated_at: Instant,
-    /// When the next health evaluation is due.
     evaluate_at: Instant,
     next_report_at: Instant,
     /// The time until which the health monitor polls after a change; see [`POLL_PERIOD_AFTER_CHANGE`].
@@ -131,7 +130,6 @@ pub(crate) struct HealthState {
     /// When the virtual addresses were last announced because of an address conflict.
     defended_at: Option<Instant>,
     conflict_logged_at: Option<Instant>,
-    /// The HA verdict that was last logged.
     logged_verdict: Option<Verdict>,
     latest_verdict: Option<(Verdict, Instant)>,
     disk_alarm: DiskAlarm,
@@ -198,12 +196,8 @@ impl HealthSnapshot {
             let running = peer.report.as_ref().map(|it| it.running);
             (peer.has_heartbeats, peer.active, running)
         });
-        (
-            self.assessment.role,
-            self.verdict_report.verdict,
-            here,
-            peer,
-        )
+        let verdict = self.verdict_report.verdict;
+        (self.assessment.role, verdict, here, peer)
     }
 }
 
@@ -223,11 +217,8 @@ impl HealthMonitor {
             || self.is_active_for_drill()
             || latest.pair.as_deref().is_some_and(needs_polling);
         let poll_at = is_polling.then(|| self.clock.next_tick(POLL_INTERVAL));
-        let report_expiry = self
-            .drift
-            .get()
-            .peer()
-            .map(|it| it.received_at + MAX_REPORT_AGE);
+        let drift = self.drift.get();
+        let report_expiry = drift.peer().map(|it| it.received_at + MAX_REPORT_AGE);
         let worked_at = self.data_plane.fabric().last_working_at();
         let fabric_timeout = self.roles.fabric_deadline(worked_at);
         let start_holds = statuses.iter().map(|it| it.ready_at);
@@ -255,26 +246,21 @@ impl HealthMonitor {
         let statuses = self.roles.statuses();
         let peer = self.site.peer();
         let committed_revision = self.cluster.control.state().revision();
-        let running_revision = self.running.get().revision;
+        let running = self.running.get().revision;
+        let running_revision = history.effective_running_revision(committed_revision, running, now);
         let interfaces_down = self.interfaces_down(&statuses);
+        let is_active_peer_unresponsive =
+            pair::is_active_peer_unresponsive(&statuses, peer.as_ref(), &state);
         let facts = ReadinessFacts {
             committed_revision,
-            running_revision: history.effective_running_revision(
-                committed_revision,
-                running_revision,
-                now,
-            ),
+            running_revision,
             active_epoch: self.roles.highest_active_epoch(),
             standby_groups: self.roles.standby_group_count(),
             is_peer_reachable: peer.is_none() || self.roles.is_peer_reachable(),
             control: self.group_facts(&control, Duration::ZERO),
             state: self.group_facts(&state, replication_lag),
             is_peer_republishing: drift.is_peer_republishing(peer.as_ref(), state.generation, now),
-            is_active_peer_unresponsive: pair::is_active_peer_unresponsive(
-                &statuses,
-                peer.as_ref(),
-                &state,
-            ),
+            is_active_peer_unresponsive,
             start_hold: remaining_start_hold(&statuses, now),
             local_faults: self.unavailable_services(&interfaces_down),
             interfaces_down,

@@ -10,7 +10,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, OptionFuture};
 use runtime::actor::{Actor, Event};
 use runtime::{Clock, Subsystem, watch};
-use types::{DropReason, GroupId, Instant};
+use types::{DropReason, Instant};
 use wire::Frame;
 use wire::membership::Message;
 
@@ -201,11 +201,7 @@ impl MulticastActor {
 
     fn poll_router(&mut self, now: Instant) {
         let (punt, roles) = (self.ctx.data_plane.punt(), &self.ctx.roles);
-        let runs_pim = roles
-            .gates()
-            .for_group(GroupId::First)
-            .active_epoch()
-            .is_some();
+        let runs_pim = roles.is_active_for_first_group();
         let is_active = |it| punt.is_active(it) && roles.is_active();
         self.router.set_roles(is_active, runs_pim, now);
         let outputs = self.router.poll(now);
@@ -221,10 +217,8 @@ impl MulticastActor {
             }
         }
         self.earliest_poll_at = now + MIN_POLL_INTERVAL;
-        self.next_poll = self
-            .router
-            .next_deadline()
-            .map(|it| it.max(self.earliest_poll_at));
+        let deadline = self.router.next_deadline();
+        self.next_poll = deadline.map(|it| it.max(self.earliest_poll_at));
     }
 
     /// Starts a query of pimd's state if pimd runs and one is due. It is polled because it sends no notifications.
@@ -247,10 +241,8 @@ impl MulticastActor {
 
     fn receive_pimd(&mut self, reply: PimdReply, now: Instant) {
         // The empty table of a pimd that has restarted meanwhile is not a withdrawal of routes.
-        let process = self
-            .running_pimd()
-            .map(|it| it.0)
-            .filter(|it| *it == reply.process_id);
+        let process = self.running_pimd().map(|it| it.0);
+        let process = process.filter(|it| *it == reply.process_id);
         self.router.observe_pimd(process.zip(reply.state), now);
         // A large table is read less often.
         let pause =
@@ -293,11 +285,8 @@ impl ReplicationStream for MulticastReplication {
         if snapshot == Snapshot::default() {
             return ExchangeOutcome::Complete;
         }
-        let reply = self
-            .peer
-            .call(Request::Multicast(snapshot), PEER_RPC_TIMEOUT);
-        reply
-            .await
-            .map_or(ExchangeOutcome::Failed, |()| ExchangeOutcome::Complete)
+        let request = Request::Multicast(snapshot);
+        let reply = self.peer.call(request, PEER_RPC_TIMEOUT).await;
+        reply.map_or(ExchangeOutcome::Failed, |()| ExchangeOutcome::Complete)
     }
 }

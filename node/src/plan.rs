@@ -29,6 +29,8 @@ pub(crate) mod routes;
 pub(crate) mod service_routes;
 pub(crate) mod virtual_routers;
 
+use std::net::IpAddr;
+
 use config::valid::{DeviceInterface, NetworkInterface, Node, Router, Valid};
 use types::Giid;
 
@@ -57,20 +59,21 @@ pub(crate) fn locate<'a>(
     Ok((found, local))
 }
 
-/// The node of `router` that is not `here`.
 pub(crate) fn other_node<'a>(router: &'a Router, here: &Node) -> Option<&'a Node> {
     router.nodes.iter().find(|node| node.name != here.name)
 }
 
-/// The network-interfaces of all devices of `node`.
-pub(crate) fn all_network_interfaces(
-    node: &Node,
-) -> impl Iterator<Item = &NetworkInterface> + Clone {
+pub(crate) fn network_interfaces(node: &Node) -> impl Iterator<Item = &NetworkInterface> + Clone {
     let devices = node.device_interfaces.iter();
     devices.flat_map(|it| &it.network_interfaces)
 }
 
-/// Identifies the link of a shared device on both nodes: the lowest global ID of its interfaces.
+/// Whether `ip` is an IPv6 link-local unicast address.
+pub(crate) const fn is_link_local(ip: IpAddr) -> bool {
+    matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
+}
+
+/// Identifies the link of a shared device on both nodes: the lowest global interface ID (`Giid`) on it.
 pub(crate) fn link_id(device: &DeviceInterface) -> Option<Giid> {
     let ids = device.network_interfaces.iter().map(|it| it.giid);
     ids.min().filter(|_| device.is_shared())

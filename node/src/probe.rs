@@ -59,8 +59,8 @@ impl ProbeDestination {
         Self { address, path }
     }
 
-    /// The peer's utility addresses on the shared interfaces, each with the local device on which to probe it. Only the
-    /// peer's process replies there, in any role.
+    /// The peer's own (utility) addresses on the shared interfaces, each with the local device on which to probe it.
+    /// Only the peer's process replies there, in any role.
     pub(crate) fn of_peer(node: &Node, peer: &Node) -> Vec<(Name, Self)> {
         let devices = peer.device_interfaces.iter();
         let interfaces = devices.filter_map(DeviceInterface::advertising_interface);
@@ -100,25 +100,22 @@ const fn unspecified_like(target: IpAddr) -> IpAddr {
 
 /// Finds the data-plane interface of `node` whose subnet contains `address`.
 pub(crate) fn find_on_link_source(address: IpAddr, node: &Node) -> Option<OnLinkSource> {
-    let interfaces = node.device_interfaces.iter().flat_map(|device| {
-        let interfaces = device.network_interfaces.iter();
-        interfaces.map(move |interface| (device, interface))
-    });
-    let own = interfaces.flat_map(|(device, interface)| {
-        let addresses = interface.addresses.iter();
-        addresses.map(move |own| (device, interface.vlan, own.interface))
-    });
-    let (device, vlan, own) = own.into_iter().find(|(_, _, own)| {
-        let subnet = own.subnet();
-        subnet.is_some_and(|subnet| subnet.contains(&address))
-    })?;
-    let source = own.utility.or((!device.is_shared()).then_some(own.ip));
-    let source = source.unwrap_or_else(|| unspecified_like(address));
-    Some(OnLinkSource {
-        device: device.interface_name.clone(),
-        vlan,
-        source,
-    })
+    for device in &node.device_interfaces {
+        for interface in &device.network_interfaces {
+            let mut addresses = interface.addresses.iter().map(|it| it.interface);
+            if let Some(own) =
+                addresses.find(|it| it.subnet().is_some_and(|net| net.contains(&address)))
+            {
+                let source = own.utility.or((!device.is_shared()).then_some(own.ip));
+                return Some(OnLinkSource {
+                    device: device.interface_name.clone(),
+                    vlan: interface.vlan,
+                    source: source.unwrap_or_else(|| unspecified_like(address)),
+                });
+            }
+        }
+    }
+    None
 }
 
 fn is_own_address(address: IpAddr, router: &Router) -> bool {

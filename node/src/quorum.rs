@@ -158,10 +158,9 @@ impl QuorumMonitor {
         let mut adverts_on = Vec::new();
         for member in redundancy.iter().flat_map(|status| &status.members) {
             let device = format!("{} {}", member.device, member.family);
-            let before = evidence
-                .advert_counts
-                .insert(device, member.adverts_received);
-            let received = before.is_some_and(|before| before != member.adverts_received);
+            let count = member.adverts_received;
+            let before = evidence.advert_counts.insert(device, count);
+            let received = before.is_some_and(|before| before != count);
             let device = Name::from(member.device.as_str());
             // List a device once, although IPv4 and IPv6 have separate virtual routers.
             if received && !adverts_on.contains(&device) {
@@ -189,9 +188,8 @@ impl QuorumMonitor {
             let at = Instant::from_nanos(now.saturating_sub(ago));
             evidence.last_seen.insert(Name::from(RAFT_PATH_NAME), at);
         }
-        evidence
-            .last_seen
-            .retain(|_, at| now - *at < PEER_EVIDENCE_TTL);
+        let last_seen = &mut evidence.last_seen;
+        last_seen.retain(|_, at| now - *at < PEER_EVIDENCE_TTL);
         let with_reply = |it: &IpAddr| (*it, evidence.probes.has_tie_breaker_replied(*it));
         QuorumFacts {
             quorum,
@@ -204,13 +202,8 @@ impl QuorumMonitor {
     /// Whether the control group has a quorum. A starting or stopped group counts as having one, because a quorum
     /// cannot be forced on it.
     fn has_quorum(&self) -> bool {
-        if self.control.cluster_generation().is_frozen {
-            return false;
-        }
-        match self.control.status().health {
-            Health::NoQuorum => false,
-            Health::Ok | Health::Starting | Health::Stopped(_) => true,
-        }
+        !self.control.cluster_generation().is_frozen
+            && self.control.status().health != Health::NoQuorum
     }
 
     /// The targets of one round of probes: the tie-breakers, and the peer on each shared interface.
@@ -285,11 +278,10 @@ impl QuorumStatus {
 
     /// Whether the quorum has been lost for longer than a leader election takes.
     pub(crate) fn is_stalled(&self) -> bool {
+        let is_election = |it: &WaitReason| matches!(it, WaitReason::Election { .. });
         match &self.verdict {
             QuorumDecision::Frozen => true,
-            QuorumDecision::Waiting(reasons) => !reasons
-                .iter()
-                .any(|reason| matches!(reason, WaitReason::Election { .. })),
+            QuorumDecision::Waiting(reasons) => !reasons.iter().any(is_election),
             QuorumDecision::HasQuorum | QuorumDecision::Forcing => false,
         }
     }

@@ -172,10 +172,10 @@ impl Records {
         let (done, written) = oneshot::channel();
         let input = JournalInput::Local(fact, Some(done));
         let _or_dropped = self.journal_inputs.send(input).await;
-        let stopped = ApiError::NotRunning {
-            subsystem: "journal",
-        };
-        written.await.map_err(|_| stopped)
+        let subsystem = "journal";
+        written
+            .await
+            .map_err(|_| ApiError::NotRunning { subsystem })
     }
 
     /// Runs `work` on the archive thread and returns its result. If the future is cancelled, `work` may not run.
@@ -191,9 +191,8 @@ impl Records {
             }
         });
         let _or_dropped = self.archive_jobs.send(job).await;
-        result.await.map_err(|_| ApiError::NotRunning {
-            subsystem: "archive",
-        })
+        let subsystem = "archive";
+        result.await.map_err(|_| ApiError::NotRunning { subsystem })
     }
 }
 

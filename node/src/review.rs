@@ -10,7 +10,7 @@ use config::valid::{Addresses, Assertion, AssertionExpectation, Node, Router};
 use config::{Problem, Valid};
 use forwarding::analysis::{
     AccessChange, Analysis, AnalysisInput, AssertionResult, ChangeKind, DeliveryTarget,
-    Expectation, FlowFormatter, Reachability,
+    Expectation, FlowFormatter, PolicyFinding, Reachability,
 };
 use session::policy::transport_key;
 use types::Protocol;
@@ -40,10 +40,8 @@ pub(crate) fn review_config(
     let names = new.routers().iter().map(|it| it.name.as_str());
     for name in names.filter(|it| router.is_none_or(|only| only == *it)) {
         let placeholders = AddressPlaceholders::new(old.into_iter().chain([new]), name);
-        let (old, new) = (
-            old.map(|it| placeholders.with_placeholder_leases(it)),
-            placeholders.with_placeholder_leases(new),
-        );
+        let old = old.map(|it| placeholders.with_placeholder_leases(it));
+        let new = placeholders.with_placeholder_leases(new);
         let Some(located) = new.router(name) else {
             continue;
         };
@@ -57,14 +55,11 @@ pub(crate) fn review_config(
                 router: located,
                 node,
             };
-            let ConfigReview {
-                access_changes,
-                problems,
-            } = reviewer.run(old.as_deref());
-            for line in access_changes {
+            let found = reviewer.run(old.as_deref());
+            for line in found.access_changes {
                 push_if_absent(&mut review.access_changes, format!("{prefix}{line}"));
             }
-            for problem in problems {
+            for problem in found.problems {
                 push_if_absent(&mut review.problems, problem);
             }
         }
@@ -99,28 +94,27 @@ struct NodeReviewer<'a> {
 
 impl NodeReviewer<'_> {
     fn run(&self, old: Option<&Valid>) -> ConfigReview {
-        let site = self
-            .placeholders
-            .compile_site(self.valid, self.router, self.node);
+        let placeholders = self.placeholders;
+        let site = placeholders.analysis_input(self.valid, self.router, self.node);
         let old_site = old.and_then(|old| {
             let router = old.router(self.router.name.as_str())?;
             let same = router.nodes.iter().find(|it| it.name == self.node.name);
             let node = same.or(router.nodes.first())?;
-            Some(self.placeholders.compile_site(old, router, node))
+            Some(placeholders.analysis_input(old, router, node))
         });
         let sites: Vec<_> = old_site.iter().chain([&site]).collect();
-        let vocabulary = FlowFormatter::new(&sites, self.placeholders.display_names());
+        let formatter = FlowFormatter::new(&sites, placeholders.display_names());
         let (mut analysis, mut review) = (Analysis::default(), ConfigReview::default());
         let reach = analysis.analyze(&site);
-        review.problems = self.check_assertions(&mut analysis, &reach, &vocabulary);
+        review.problems = self.check_assertions(&mut analysis, &reach, &formatter);
         // Access matters more than the warnings, so it gets the remaining work first.
         if let Some(old_site) = &old_site {
             let before = analysis.analyze(old_site);
             let changes = analysis.access_changes(&before, &reach, MAX_LISTED_ITEMS + 1);
             if !analysis.is_exhausted() {
-                review.access_changes = vocabulary.describe_changes(&changes);
+                review.access_changes = formatter.describe_changes(&changes);
                 review.access_changes.truncate(MAX_LISTED_ITEMS + 1);
-                let lockouts = self.lockout_warnings(old_site, &changes, &vocabulary);
+                let lockouts = self.lockout_warnings(old_site, &changes, &formatter);
                 review.problems.extend(lockouts);
             }
         }
@@ -128,13 +122,9 @@ impl NodeReviewer<'_> {
         if analysis.is_exhausted() {
             review.problems.push(messages::policy_too_large());
         } else {
-            let findings = findings
-                .iter()
-                .filter(|it| self.is_finding_certain(it, &site));
-            let warnings = findings
-                .take(MAX_LISTED_ITEMS)
-                .map(messages::finding_warning);
-            review.problems.extend(warnings);
+            let certain = findings.iter().filter(|it| self.is_certain(it, &site));
+            let warnings = certain.map(messages::finding_warning);
+            review.problems.extend(warnings.take(MAX_LISTED_ITEMS));
         }
         review
     }
@@ -143,17 +133,14 @@ impl NodeReviewer<'_> {
         &self,
         analysis: &mut Analysis,
         reach: &Reachability<'_>,
-        vocabulary: &FlowFormatter,
+        formatter: &FlowFormatter,
     ) -> Vec<Problem> {
         let firewall = &self.valid.authority().firewall;
         if firewall.assertions.is_empty() {
             return Vec::new();
         }
-        let compiler = FirewallCompiler::new(
-            firewall,
-            self.router,
-            &self.placeholders.fetched_placeholders(self.valid),
-        );
+        let fetched = self.placeholders.fetched_placeholders(self.valid);
+        let compiler = FirewallCompiler::new(firewall, self.router, &fetched);
         let check = |assertion: &Assertion| {
             let expectation = match assertion.expectation {
                 AssertionExpectation::Never => Expectation::Never,
@@ -166,7 +153,7 @@ impl NodeReviewer<'_> {
             match analysis.check_assertion(reach, &conditions, expectation, includes_router) {
                 _ if analysis.is_exhausted() => Some(messages::unchecked_assertion(assertion)),
                 AssertionResult::Violated(example) => {
-                    Some(messages::broken_assertion(assertion, &example, vocabulary))
+                    Some(messages::broken_assertion(assertion, &example, formatter))
                 }
                 AssertionResult::Vacuous if self.is_only_node() => {
                     Some(messages::vacuous_assertion(assertion))
@@ -185,12 +172,7 @@ impl NodeReviewer<'_> {
 
     /// Whether the policy warning `finding` holds regardless of other nodes' interfaces and of the contents of fetched
     /// address-sets.
-    fn is_finding_certain(
-        &self,
-        finding: &forwarding::analysis::PolicyFinding,
-        site: &AnalysisInput,
-    ) -> bool {
-        use forwarding::analysis::PolicyFinding;
+    fn is_certain(&self, finding: &PolicyFinding, site: &AnalysisInput) -> bool {
         match finding {
             PolicyFinding::UnmatchedRule(number) | PolicyFinding::UndeliverableRule(number) => {
                 let mut rules = site.topology.plan.policy.firewall().rules().iter();
@@ -218,7 +200,7 @@ impl NodeReviewer<'_> {
         &self,
         old: &AnalysisInput,
         changes: &[AccessChange],
-        vocabulary: &FlowFormatter,
+        formatter: &FlowFormatter,
     ) -> Vec<Problem> {
         let warning = |(name, port)| {
             let key = transport_key(Protocol::TCP, port);
@@ -227,7 +209,7 @@ impl NodeReviewer<'_> {
                 let loses =
                     change.kind == ChangeKind::Loses && change.target == DeliveryTarget::Router;
                 if loses && change.flows.transports.contains(key) {
-                    push_if_absent(&mut who, vocabulary.describe_senders(change));
+                    push_if_absent(&mut who, formatter.describe_senders(change));
                 }
             }
             let mut offered = old.local_services.iter();

@@ -16,8 +16,8 @@ use vrrp::GroupStatus;
 use crate::process::site::NodeIdentity;
 use switchover::{GroupRole, failover_target};
 
-/// How long the fabric may be unresponsive, while heartbeats still arrive, before it counts as down. Its thread has
-/// normal priority and may be delayed.
+/// How long the fabric (forwarding between the nodes) may be unresponsive, while heartbeats still arrive, before it
+/// counts as down. Its thread has normal priority and may be delayed.
 const FABRIC_TIMEOUT_WITH_HEARTBEATS: Duration = Duration::from_secs(2);
 /// Advertisements that arrive this soon after the fabric last worked may be the final ones of a failed node, and are
 /// ignored.
@@ -73,9 +73,8 @@ impl GroupRoles {
 
     /// The name of the redundancy group `role` for display; `None` if it is the only group.
     pub(crate) fn display_label(&self, role: &GroupRole) -> Option<String> {
-        self.gates
-            .has_multiple_groups()
-            .then(|| role.name.to_string())
+        let has_several = self.gates.has_multiple_groups();
+        has_several.then(|| role.name.to_string())
     }
 
     pub(crate) const fn gates(&self) -> &GroupFences {
@@ -84,15 +83,19 @@ impl GroupRoles {
 
     /// The highest epoch among the groups for which this node is active.
     pub(crate) fn highest_active_epoch(&self) -> Option<Epoch> {
-        self.gates
-            .iter()
-            .filter_map(|(_, gate)| gate.active_epoch())
-            .max()
+        let gates = self.gates.iter();
+        gates.filter_map(|(_, gate)| gate.active_epoch()).max()
     }
 
     /// Whether this node is active for any redundancy group.
     pub(crate) fn is_active(&self) -> bool {
         self.highest_active_epoch().is_some()
+    }
+
+    /// Whether this node is active for the first redundancy group, which routing follows.
+    pub(crate) fn is_active_for_first_group(&self) -> bool {
+        let gate = self.gates.for_group(GroupId::First);
+        gate.active_epoch().is_some()
     }
 
     /// The number of groups for which this node is not active; 0 unless there are several groups.
@@ -141,21 +144,21 @@ impl GroupRoles {
         }
     }
 
-    /// Whether this node has several groups and the fabric, which last worked at `last_working_at`, has timed out.
+    /// Whether this node has several groups and the fabric (forwarding between the nodes), which last worked at
+    /// `worked_at`, has timed out.
     pub(crate) fn is_fabric_down(&self, worked_at: Instant, now: Instant) -> bool {
         self.fabric_deadline(worked_at).is_some_and(|at| now >= at)
     }
 
-    /// When the fabric times out unless it works again; `None` unless this node has several groups.
+    /// When forwarding between the nodes, which last worked at `worked_at`, times out; `None` with only one group.
     pub(crate) fn fabric_deadline(&self, worked_at: Instant) -> Option<Instant> {
         let timeout = if self.is_peer_reachable() {
             FABRIC_TIMEOUT_WITH_HEARTBEATS
         } else {
             FABRIC_TIMEOUT
         };
-        self.gates
-            .has_multiple_groups()
-            .then(|| worked_at + timeout)
+        let has_several = self.gates.has_multiple_groups();
+        has_several.then(|| worked_at + timeout)
     }
 
     /// Whether the redundancy group `role` is cut off from the first group, because that is active on the peer and the

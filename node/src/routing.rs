@@ -35,7 +35,7 @@ use runtime::mailbox::mailbox;
 use runtime::{Clock, Mailbox, MailboxSender, watch};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use types::{GroupId, Instant};
+use types::Instant;
 use vrrp::NeighborReachability;
 
 use crate::configuration::running::RunningConfig;
@@ -144,32 +144,30 @@ impl Actor for RoutingActor {
     }
 
     async fn handle(&mut self, event: actor::Event<RoutingMessage>, now: Instant) {
-        match event {
-            actor::Event::Started | actor::Event::Message(RoutingMessage::ConfigChanged) => {
+        let message = match event {
+            actor::Event::Started => RoutingMessage::ConfigChanged,
+            actor::Event::Deadline => return self.poll().await,
+            actor::Event::Message(message) => message,
+        };
+        match message {
+            RoutingMessage::ConfigChanged => {
                 self.configure();
                 return self.poll().await;
             }
-            actor::Event::Deadline => return self.poll().await,
-            actor::Event::Message(RoutingMessage::Command(RoutingCommand::NotifyShutdown(
-                done,
-            ))) => {
+            RoutingMessage::Command(RoutingCommand::NotifyShutdown(done)) => {
                 self.notify_neighbors_of_shutdown().await;
                 let _may_have_timed_out = done.send(());
                 self.has_notified_shutdown = true;
                 return;
             }
-            actor::Event::Message(RoutingMessage::Command(RoutingCommand::Restart)) => {
+            RoutingMessage::Command(RoutingCommand::Restart) => {
                 if let Some(here) = &mut self.local_stack {
                     here.stop(now);
                 }
             }
-            actor::Event::Message(RoutingMessage::ReachabilityChanged) => {
-                self.next_hops.poll_no_later_than(now);
-            }
-            actor::Event::Message(RoutingMessage::RoutesChanged(Some(event))) => {
-                self.update_rib(event);
-            }
-            actor::Event::Message(RoutingMessage::RoutesChanged(None)) => {}
+            RoutingMessage::ReachabilityChanged => self.next_hops.poll_no_later_than(now),
+            RoutingMessage::RoutesChanged(Some(event)) => self.update_rib(event),
+            RoutingMessage::RoutesChanged(None) => {}
         }
         // A burst of messages shares one poll.
         self.poll_at = Some(self.polled_at + self.updates.publish_delay());
@@ -232,15 +230,6 @@ impl RoutingActor {
         }
     }
 
-    fn is_active_node(&self) -> bool {
-        self.ctx
-            .roles
-            .gates()
-            .for_group(GroupId::First)
-            .active_epoch()
-            .is_some()
-    }
-
     /// Whether routing runs only on the active node, which learns routes for both.
     fn runs_on_active_only(&self) -> bool {
         let placement = self.intent.protocols.as_ref().map(|it| it.placement);
@@ -253,7 +242,8 @@ impl RoutingActor {
     }
 
     fn should_run_here(&self) -> bool {
-        self.intent.protocols.is_some() && (self.is_active_node() || !self.runs_on_active_only())
+        let is_active = self.ctx.roles.is_active_for_first_group();
+        self.intent.protocols.is_some() && (is_active || !self.runs_on_active_only())
     }
 
     fn update_rib(&mut self, event: Event) {
@@ -280,10 +270,8 @@ impl RoutingActor {
 
     /// The directory of the running FRR daemons' sockets.
     fn socket_directory(&self) -> &Path {
-        let home = self
-            .local_stack
-            .as_ref()
-            .and_then(LocalStack::socket_directory);
+        let stack = self.local_stack.as_ref();
+        let home = stack.and_then(LocalStack::socket_directory);
         home.unwrap_or(&self.ctx.default_socket_directory)
     }
 
@@ -315,7 +303,8 @@ impl RoutingActor {
     }
 
     async fn reconcile_stack(&mut self) {
-        let (is_standby, now) = (!self.is_active_node(), self.ctx.clock.now());
+        let is_standby = !self.ctx.roles.is_active_for_first_group();
+        let now = self.ctx.clock.now();
         let Some(here) = &mut self.local_stack else {
             return;
         };
@@ -397,7 +386,8 @@ impl RoutingActor {
 
     fn publish(&mut self) {
         let began = self.ctx.clock.now();
-        let (is_shared, has_role) = (self.runs_on_active_only(), self.is_active_node());
+        let is_shared = self.runs_on_active_only();
+        let has_role = self.ctx.roles.is_active_for_first_group();
         let local = self.local_stack.as_ref().map(|here| here.rib.learnt());
         let learnt = local.unwrap_or(&self.peer_routes).clone();
         let shared = match &mut self.local_stack {
@@ -414,9 +404,8 @@ impl RoutingActor {
             self.replicated_routes.send(shared);
         }
         let mut view = RoutingSnapshot::of(self, learnt);
-        view.unreachable = self
-            .next_hops
-            .unreachable_names(&view.routing, &self.dependent_routes);
+        let dependent = &self.dependent_routes;
+        view.unreachable = self.next_hops.unreachable_names(&view.routing, dependent);
         let before = self.ctx.snapshot.get().routing.clone();
         let is_new = before.fib.checksum() != view.routing.fib.checksum();
         if !is_new

@@ -15,7 +15,7 @@ use runtime::Subsystem;
 use runtime::actor::{Actor, Event};
 use types::Instant;
 
-use crate::process::site::network_interfaces;
+use crate::plan::network_interfaces;
 use crate::status::NodeView;
 use collector::Collector;
 use text::RecordOrigin;
@@ -114,9 +114,8 @@ impl SessionRecordExporter {
         let data_plane = self.view.data_plane.clone();
         let mut spare = std::mem::take(&mut self.spare_buffer);
         self.is_batching = false;
-        data_plane
-            .flows()
-            .drain_records(&mut spare, |records| self.enqueue(records));
+        let flows = data_plane.flows();
+        flows.drain_records(&mut spare, |records| self.enqueue(records));
         self.spare_buffer = spare;
         for collector in &mut self.collectors {
             collector.send(&self.origin, self.view.clock);

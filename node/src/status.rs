@@ -109,9 +109,7 @@ impl NodeView {
     pub(crate) fn retention_tiers(&self) -> Vec<types::retention::Retention> {
         let valid = self.valid_config();
         let router = valid.router(&self.identity.router);
-        router
-            .map(|it| it.monitoring.retention.clone())
-            .unwrap_or_default()
+        router.map_or_else(Vec::new, |it| it.monitoring.retention.clone())
     }
 
     /// The configured name of an interface, or its global ID if the running plan lacks it.

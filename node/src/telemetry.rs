@@ -122,7 +122,7 @@ impl Actor for ExportActor {
     type Message = ExportMessage;
 
     async fn receive(&mut self) -> Option<ExportMessage> {
-        // Cancel safe: `sending` keeps its progress, and the other branches only wait.
+        // Cancel safe: `send_loop` keeps its progress, and the other branches only wait.
         tokio::select! {
             () = &mut self.send_loop => None,
             changed = self.ctx.view.running_config.changed() => changed.ok().map(|()| ExportMessage::ConfigChanged),
@@ -231,11 +231,9 @@ pub(crate) fn otel_resource(ctx: &NodeView) -> Resource {
     let host = read_trimmed("/etc/machine-id");
     // Include the node's names, because cloned machines share a machine ID.
     let instance = telemetry::instance_id(&format!("{host}/{cluster}/{router}/{node}"));
+    let valid = ctx.valid_config();
     let attributes = [
-        (
-            "service.namespace",
-            ctx.valid_config().authority().name.as_str(),
-        ),
+        ("service.namespace", valid.authority().name.as_str()),
         ("service.name", "tandem"),
         ("service.instance.id", &instance),
         ("service.version", env!("CARGO_PKG_VERSION")),
@@ -261,14 +259,13 @@ pub(crate) fn otel_resource(ctx: &NodeView) -> Resource {
 }
 
 pub(crate) fn metric_values(ctx: &NodeView) -> Vec<MetricValue> {
-    all_readings(ctx)
-        .into_iter()
-        .map(|(metric, it)| MetricValue {
-            metric,
-            labels: it.series.labels,
-            value: it.value,
-        })
-        .collect()
+    let readings = all_readings(ctx).into_iter();
+    let values = readings.map(|(metric, it)| MetricValue {
+        metric,
+        labels: it.series.labels,
+        value: it.value,
+    });
+    values.collect()
 }
 
 fn unix_nanos(ctx: &NodeView) -> u64 {

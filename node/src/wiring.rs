@@ -127,10 +127,11 @@ fn start_management(
     subsystem.spawn_actor("firewall log", api.view.clock, rule_log);
     crate::session_records::start(&api.view, subsystem)
         .context("cannot start the export of session records")?;
-    let started = api.view.web.start(
+    let (web, clock) = (&api.view.web, api.view.clock);
+    let started = web.start(
         api.clone(),
         operators.clone(),
-        (api.view.clock, directory),
+        (clock, directory),
         subsystem,
     );
     started.context("cannot start the HTTPS API")

@@ -44,10 +44,8 @@ pub(super) async fn download_list(resolver: &Resolver, url: &str) -> Result<Vec<
     let follow = async {
         for _ in 0..=MAX_REDIRECTS {
             let host = uri.host().unwrap_or_default().to_owned();
-            match Box::pin(connect_and_get(resolver, &uri))
-                .await
-                .context(host)?
-            {
+            let response = Box::pin(connect_and_get(resolver, &uri)).await;
+            match response.context(host)? {
                 DownloadResponse::AddressList(ranges) => return Ok(ranges),
                 DownloadResponse::Redirect(location) => uri = resolve_redirect(&uri, &location)?,
             }
@@ -101,10 +99,8 @@ async fn connect_and_get(resolver: &Resolver, uri: &Uri) -> Result<DownloadRespo
             let delay = CONNECT_ATTEMPT_DELAY * u32::try_from(attempts.len())?;
             let attempt = async move {
                 tokio::time::sleep(delay).await;
-                resolver
-                    .link
-                    .connect_tcp(SocketAddr::new(address, port))
-                    .await
+                let server = SocketAddr::new(address, port);
+                resolver.link.connect_tcp(server).await
             };
             attempts.push(attempt.boxed());
         }
@@ -148,21 +144,17 @@ async fn send_get_request(
         return Ok(DownloadResponse::Redirect(location.to_str()?.to_owned()));
     }
     ensure!(status == StatusCode::OK, "HTTP status {status}");
-    read_address_list(response, host)
-        .await
-        .map(DownloadResponse::AddressList)
+    let ranges = read_address_list(response, host).await?;
+    Ok(DownloadResponse::AddressList(ranges))
 }
 
 async fn read_address_list(response: Response<Incoming>, host: &str) -> Result<Vec<Range>> {
     // hyper reports a body that ends before its length or its last chunk.
-    let is_framed = [header::CONTENT_LENGTH, header::TRANSFER_ENCODING]
-        .iter()
-        .any(|it| response.headers().contains_key(it));
+    let has_header = |name| response.headers().contains_key(name);
+    let is_framed = has_header(header::CONTENT_LENGTH) || has_header(header::TRANSFER_ENCODING);
     let mut body = response.into_body();
-    ensure!(
-        body.size_hint().lower() <= MAX_LIST_BYTES,
-        ListError::TooLarge
-    );
+    let min_bytes = body.size_hint().lower();
+    ensure!(min_bytes <= MAX_LIST_BYTES, ListError::TooLarge);
     let mut ranges = Vec::new();
     let mut parser = ListParser::new(|first, last| ranges.extend(address_ranges(first, last)));
     while let Some(frame) = with_idle_timeout(body.frame()).await? {

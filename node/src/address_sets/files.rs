@@ -111,16 +111,11 @@ impl Actor for CopyFileWriter {
         let written = tokio::task::spawn_blocking(write).await;
         let (result, done) =
             written.unwrap_or_else(|error| (Err(error.into()), StoredVersions::new()));
-        (self.stored_versions, self.retry_at) = (
-            Some(done),
-            result.is_err().then(|| now + WRITE_RETRY_INTERVAL),
-        );
+        self.stored_versions = Some(done);
+        self.retry_at = result.is_err().then(|| now + WRITE_RETRY_INTERVAL);
         let describe = |error| format!("cannot write to {}: {error}", self.directory.display());
-        let error = result.err().map(describe);
-        let _stopping = self
-            .actor_mailbox
-            .send(AddressSetMessage::FilesWritten(error))
-            .await;
+        let written = AddressSetMessage::FilesWritten(result.err().map(describe));
+        let _stopping = self.actor_mailbox.send(written).await;
     }
 }
 
@@ -130,30 +125,23 @@ fn sync_copy_files(
     stored: &mut StoredVersions,
 ) -> io::Result<()> {
     stored.retain(|key, _| copies.contains_key(key));
-    let used: BTreeSet<_> = copies
-        .keys()
-        .map(|it| copy_file_path(directory, it))
-        .collect();
+    let path_of = |key: &SourceKey| copy_file_path(directory, key);
+    let used: BTreeSet<_> = copies.keys().map(path_of).collect();
     let folders = [LISTS_DIRECTORY, HOSTS_DIRECTORY].map(|it| fs::read_dir(directory.join(it)));
     for file in folders.into_iter().flatten().flatten().flatten() {
         if !used.contains(&file.path()) {
             let _never_read_again = fs::remove_file(file.path());
         }
     }
-    let mut result = Ok(());
+    let (temporary, mut result) = (directory.join(TEMPORARY_FILE_NAME), Ok(()));
     for (key, copy) in copies {
-        let (path, version) = (
-            copy_file_path(directory, key),
-            (copy.origin.version, copy.checksum),
-        );
+        let (path, version) = (path_of(key), (copy.origin.version, copy.checksum));
         let is_stored = match stored.get(key) {
             Some(known) => *known == version,
             None => read_copy_file(&path).is_ok_and(|it| it.header() == copy.header()),
         };
-        if !is_stored
-            && let Err(error) = write_copy_file(&directory.join(TEMPORARY_FILE_NAME), &path, copy)
-        {
-            let _may_not_exist = fs::remove_file(directory.join(TEMPORARY_FILE_NAME));
+        if !is_stored && let Err(error) = write_copy_file(&temporary, &path, copy) {
+            let _may_not_exist = fs::remove_file(&temporary);
             // The file is not read again, since it is known to be outdated.
             stored.insert(key.clone(), (0, 0));
             result = Err(error);

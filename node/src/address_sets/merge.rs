@@ -28,12 +28,9 @@ impl MergedSets {
         let merged = sets.iter().filter_map(|(name, keys)| {
             let own: Vec<_> = keys.iter().filter_map(|it| copies.get(it)).collect();
             let parts: Vec<_> = own.iter().map(|it| it.checksum).collect();
-            let known = self
-                .0
-                .get(name)
-                .filter(|it| it.source_checksums == parts)
-                .cloned();
-            Some((name.clone(), known.or_else(|| merge_copies(&own, parts))?))
+            let known = self.0.get(name).filter(|it| it.source_checksums == parts);
+            let set = known.cloned().or_else(|| merge_copies(&own, parts))?;
+            Some((name.clone(), set))
         });
         Self(merged.collect())
     }

@@ -68,27 +68,17 @@ impl ReplicationStream for AddressSetReplication {
         let Ok(index) = self.peer.call::<CopyIndex>(request, PEER_RPC_TIMEOUT).await else {
             // A peer that runs but does not answer counts as one without copies.
             let index = self.peer.reachable_peer().map(|_| CopyIndex::default());
-            let _stopping = self
-                .actor_mailbox
-                .send(AddressSetMessage::PeerIndex(index))
-                .await;
+            self.notify(AddressSetMessage::PeerIndex(index)).await;
             return ExchangeOutcome::Failed;
         };
         let offered = index.copies.clone();
-        let _stopping = self
-            .actor_mailbox
-            .send(AddressSetMessage::PeerIndex(Some(index)))
-            .await;
+        self.notify(AddressSetMessage::PeerIndex(Some(index))).await;
         for (key, header) in offered {
             if !self.state.get().should_replace(&key, &header) {
                 continue;
             }
             match self.fetch_from_peer(&header).await {
-                Ok(copy) => drop(
-                    self.actor_mailbox
-                        .send(AddressSetMessage::PeerCopy(key, copy))
-                        .await,
-                ),
+                Ok(copy) => self.notify(AddressSetMessage::PeerCopy(key, copy)).await,
                 Err(error) => {
                     tracing::debug!(%error, %key, "cannot read the peer's copy");
                     return ExchangeOutcome::Failed;
@@ -99,14 +89,15 @@ impl ReplicationStream for AddressSetReplication {
     }
 
     async fn peer_lost(&mut self) {
-        let _stopping = self
-            .actor_mailbox
-            .send(AddressSetMessage::PeerIndex(None))
-            .await;
+        self.notify(AddressSetMessage::PeerIndex(None)).await;
     }
 }
 
 impl AddressSetReplication {
+    async fn notify(&self, message: AddressSetMessage) {
+        let _stopping = self.actor_mailbox.send(message).await;
+    }
+
     /// Downloads the peer's address list that `header` describes, unless this node has one with the same checksum.
     async fn fetch_from_peer(&self, header: &CopyHeader) -> Result<FetchedCopy> {
         let origin = Origin {

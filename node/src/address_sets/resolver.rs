@@ -20,6 +20,9 @@ const NEXT_SERVER_DELAY: Duration = Duration::from_millis(500);
 /// The receive buffer size for DNS over UDP. A response to a query without EDNS has at most 512 bytes.
 const MAX_DATAGRAM_BYTES: usize = 2_048;
 
+/// The addresses in a DNS response, and their TTL in seconds.
+type Answer = (Vec<IpAddr>, u32);
+
 #[derive(Clone)]
 pub(super) struct Resolver {
     pub(super) link: ClientLink,
@@ -48,8 +51,8 @@ impl Resolver {
         Ok((addresses, Duration::from_secs(ttl_s.into())))
     }
 
-    /// Queries all DNS servers for records of type `kind`, and returns the first answer's addresses and TTL in seconds.
-    async fn query_all_servers(&self, name: &str, kind: u16) -> Result<(Vec<IpAddr>, u32)> {
+    /// Queries all DNS servers for records of type `kind`, and returns the first answer.
+    async fn query_all_servers(&self, name: &str, kind: u16) -> Result<Answer> {
         let mut attempts = Vec::new();
         for (position, &server) in (0..).zip(&self.servers) {
             let attempt = self.query_with_retries(server, name, kind, NEXT_SERVER_DELAY * position);
@@ -64,26 +67,18 @@ impl Resolver {
         name: &str,
         kind: u16,
         delay: Duration,
-    ) -> Result<(Vec<IpAddr>, u32)> {
+    ) -> Result<Answer> {
         tokio::time::sleep(delay).await;
         for _ in 0..ATTEMPTS_PER_SERVER {
-            let asked = tokio::time::timeout(
-                QUERY_TIMEOUT,
-                self.query_server((server, DNS_PORT).into(), name, kind),
-            );
-            if let Ok(result) = asked.await {
+            let query = self.query_server((server, DNS_PORT).into(), name, kind);
+            if let Ok(result) = tokio::time::timeout(QUERY_TIMEOUT, query).await {
                 return result.with_context(|| format!("resolver {server}"));
             }
         }
         bail!("resolver {server} does not answer")
     }
 
-    async fn query_server(
-        &self,
-        server: SocketAddr,
-        name: &str,
-        kind: u16,
-    ) -> Result<(Vec<IpAddr>, u32)> {
+    async fn query_server(&self, server: SocketAddr, name: &str, kind: u16) -> Result<Answer> {
         let query = Query::new(rand::random(), name, kind).context("not a DNS name")?;
         let mut response = self.query_over_udp(server, &query).await?;
         if response == Response::Truncated {

@@ -113,14 +113,11 @@ impl AddressSetState {
         let (mut sets, mut sources) = (SourcesBySet::new(), BTreeMap::new());
         for set in &valid.authority().firewall.address_sets {
             let list = set.url.clone().map(|url| {
-                let refresh_interval = set.refresh_interval;
-                (
-                    SourceKey::List(set.name.to_string()),
-                    SourceSettings {
-                        url,
-                        refresh_interval,
-                    },
-                )
+                let settings = SourceSettings {
+                    url,
+                    refresh_interval: set.refresh_interval,
+                };
+                (SourceKey::List(set.name.to_string()), settings)
             });
             let hosts = set.host_names.iter().cloned();
             let hosts = hosts.map(|it| (SourceKey::Host(it), SourceSettings::default()));
@@ -129,11 +126,10 @@ impl AddressSetState {
                 sources.insert(key, source);
             }
         }
-        self.copies.retain(|key, _| sources.contains_key(key));
-        self.fetch_results
-            .retain(|key, _| sources.contains_key(key));
-        self.differs_since
-            .retain(|key, _| sources.contains_key(key));
+        let is_used = |key: &SourceKey| sources.contains_key(key);
+        self.copies.retain(|key, _| is_used(key));
+        self.fetch_results.retain(|key, _| is_used(key));
+        self.differs_since.retain(|key, _| is_used(key));
         self.peer_index.take_if(|_| sources.is_empty());
         (self.sources_by_set, self.source_settings) = (sets, sources);
     }
@@ -192,13 +188,24 @@ impl AddressSetState {
         Ok(())
     }
 
+    /// Records the result of a download or DNS lookup of `key`, and logs an error unless it repeats the last one.
+    pub(super) fn record_fetch_result(&mut self, key: &SourceKey, error: Option<String>) {
+        if !self.source_settings.contains_key(key) {
+            return;
+        }
+        let previous = self.fetch_results.insert(key.clone(), error.clone());
+        if previous.flatten() != error
+            && let Some(error) = error
+        {
+            tracing::warn!(%key, %error, "fetch failed; the last copy stays in use");
+        }
+    }
+
     /// The error of the last fetch of `key`, or `None` if it succeeded on either node. With several redundancy groups,
     /// both nodes fetch.
     pub(super) fn fetch_error(&self, key: &SourceKey) -> Option<&str> {
-        let peer = self
-            .peer_index
-            .as_ref()
-            .and_then(|it| it.fetch_results.get(key));
+        let peer_index = self.peer_index.as_ref();
+        let peer = peer_index.and_then(|it| it.fetch_results.get(key));
         let mut both = self.fetch_results.get(key).into_iter().chain(peer);
         let first = both.next()?.as_deref();
         first.filter(|_| both.all(Option::is_some))

@@ -27,19 +27,16 @@ impl Handler<CommitConfigRequest> for Api {
         request: CommitConfigRequest,
         call: &CallContext,
     ) -> Result<CommitConfigReply, ApiError> {
-        let (commit, by) = (
-            CommitParams::new(request, &call.caller),
-            call.caller.to_string(),
-        );
+        let by = call.caller.to_string();
+        let commit = CommitParams::new(request, &call.caller);
         // The request may contain secrets, so the audit log gets only its outcome.
         let is_audited = !commit.dry_run;
         if is_audited {
             call.set_audit_details(String::new());
         }
         let (started, span) = (self.view.clock.now(), commit_span(&commit, &by));
-        let reply = commit_config(self, commit, by)
-            .instrument(span.clone())
-            .await;
+        let committing = commit_config(self, commit, by);
+        let reply = committing.instrument(span.clone()).await;
         record_commit(&span, reply.as_ref().ok());
         let reply = reply?;
         let took = self.view.clock.now() - started;

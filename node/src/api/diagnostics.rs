@@ -16,6 +16,7 @@ use proto::ops::{
 };
 
 use super::Api;
+use crate::process::format::data_plane_stopped;
 
 impl Handler<StartCaptureRequest> for Api {
     async fn handle(
@@ -72,18 +73,13 @@ impl Handler<ClearNeighborsRequest> for Api {
         _: &CallContext,
     ) -> Result<ClearNeighborsReply, ApiError> {
         let view = &self.view;
-        let interface = request
-            .interface
-            .map(|it| arguments::find_interface(view, &it));
-        let interface = interface.transpose()?;
+        let find = |name: String| arguments::find_interface(view, &name);
+        let interface = request.interface.map(find).transpose()?;
         let address = request.address.as_deref().map(arguments::parse_unicast);
         let address = address.transpose()?;
         let cleared = view.data_plane.neighbors().clear(interface, address).await;
-        let cleared = cleared.map_err(|_| ApiError::NotRunning {
-            subsystem: "data plane",
-        })?;
         Ok(ClearNeighborsReply {
-            cleared: cleared as u64,
+            cleared: cleared.map_err(data_plane_stopped)? as u64,
             ..ClearNeighborsReply::default()
         })
     }

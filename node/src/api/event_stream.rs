@@ -28,9 +28,8 @@ pub(super) fn stream_entries(
                 data.extend(more);
             }
         }
-        let own = channels_for_event(event)
-            .iter()
-            .map(|(channel, kind)| (*channel, (*kind).to_owned()));
+        let own = channels_for_event(event).iter();
+        let own = own.map(|(channel, kind)| (*channel, (*kind).to_owned()));
         let everywhere = (Channel::Events, format!("event.{}", event.topic.as_str()));
         let is_guarded = matches!(event.topic, Topic::Audit | Topic::Config);
         Entry {

@@ -82,9 +82,8 @@ fn validate_candidate(
     if !edits.is_empty() {
         text = apply_edits(config::parse(&text).map_err(invalid)?, edits)?;
     }
-    Ok(config::check(&text)
-        .map_err(invalid)?
-        .with_leases(&ctx.identity.router, &running.leases))
+    let valid = config::check(&text).map_err(invalid)?;
+    Ok(valid.with_leases(&ctx.identity.router, &running.leases))
 }
 
 /// Compiles the configuration `valid` into a topology and routing table, using the current learned routes and next-hop
@@ -93,19 +92,15 @@ pub(crate) fn compile_forwarding_state(
     ctx: &NodeView,
     valid: &Valid,
 ) -> Result<(Arc<Topology>, Arc<Routing>), ApiError> {
-    let located = plan::locate(valid, &ctx.identity.router, &ctx.identity.node);
-    let (router, node) = located.map_err(ApiError::refused)?;
+    let (router, node) = ctx.identity.locate(valid).map_err(ApiError::refused)?;
     let fetched = Arc::clone(&ctx.running_config.get().fetched_addresses);
     let process = ProcessParams {
         node: ctx.identity.id,
         ..ProcessParams::OFFLINE
     };
-    let (plan, _) = plan::forwarding::compile(
-        (process, &GroupAssignment::of(router, node)),
-        (valid.authority(), &fetched),
-        router,
-        node,
-    );
+    let grouping = GroupAssignment::of(router, node);
+    let policy = (valid.authority(), &*fetched);
+    let (plan, _) = plan::forwarding::compile((process, &grouping), policy, router, node);
     let macs = vec![MacAddr::PUNT_INTERFACE; plan.interfaces.len()];
     let (now, intent) = (ctx.routing.cloned(), RoutingIntent::of(router, node));
     let is_lost = |route: &DependentRoute| {

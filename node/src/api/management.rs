@@ -166,7 +166,6 @@ pub(super) async fn check_password(
 }
 
 fn access_denied_error(why: &AuthError) -> ApiError {
-    ApiError::Denied {
-        reason: why.to_string(),
-    }
+    let reason = why.to_string();
+    ApiError::Denied { reason }
 }

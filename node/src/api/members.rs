@@ -23,20 +23,13 @@ impl Handler<InviteRequest> for Api {
         _: &CallContext,
     ) -> Result<InvitationReply, ApiError> {
         let (kind, ttl) = (request.kind, token_ttl(request.life_s)?);
-        let kind = [MemberKind::Node, MemberKind::Witness]
-            .into_iter()
-            .find(|known| known.as_str() == kind)
-            .ok_or_else(|| {
-                refused(&format!(
-                    "{kind:?} is not a member kind: use node or witness"
-                ))
-            })?;
-        let invited = membership_with_quorum(self)?
-            .create_join_token(kind, ttl)
-            .await;
-        invited
-            .map(invitation_reply)
-            .map_err(|it| members_api_error(&it))
+        let mut kinds = [MemberKind::Node, MemberKind::Witness].into_iter();
+        let Some(kind) = kinds.find(|known| known.as_str() == kind) else {
+            let reason = format!("{kind:?} is not a member kind: use node or witness");
+            return Err(ApiError::Refused { reason });
+        };
+        let membership = membership_with_quorum(self)?;
+        invitation_reply(membership.create_join_token(kind, ttl).await)
     }
 }
 
@@ -49,22 +42,16 @@ impl Handler<ReplaceRequest> for Api {
         let ttl = token_ttl(request.life_s)?;
         let membership = membership_with_quorum(self)?;
         let ReplaceRequest { name, force, .. } = request;
-        let is_another = name != self.view.identity.node;
-        if !force
-            && is_another
-            && has_active_role(&self.view, &name)
-            && self.view.is_reachable(&name)
-        {
+        let view = &self.view;
+        let is_another = name != view.identity.node;
+        if !force && is_another && has_active_role(view, &name) && view.is_reachable(&name) {
             let reason = format!(
                 "{name} is the active router, and its machine stops as soon as the token is used: 'tandem request ha \
                      switchover' gives the role to the other node first"
             );
             return Err(ApiError::NeedsForce { reason });
         }
-        let invited = membership.create_replacement_token(&name, ttl).await;
-        invited
-            .map(invitation_reply)
-            .map_err(|it| members_api_error(&it))
+        invitation_reply(membership.create_replacement_token(&name, ttl).await)
     }
 }
 
@@ -74,9 +61,8 @@ impl Handler<RevokeRequest> for Api {
         request: RevokeRequest,
         _: &CallContext,
     ) -> Result<RevokedReply, ApiError> {
-        let revoked = membership_with_quorum(self)?
-            .revoke_tokens(&request.ids)
-            .await;
+        let membership = membership_with_quorum(self)?;
+        let revoked = membership.revoke_tokens(&request.ids).await;
         let revoked = revoked.map_err(|it| members_api_error(&it))?;
         Ok(RevokedReply {
             tokens: token_rows(&self.view, revoked),
@@ -139,11 +125,10 @@ fn token_ttl(seconds: u64) -> Result<Duration, ApiError> {
 }
 
 fn membership_handle(ctx: &Api) -> Result<&Membership, ApiError> {
-    ctx.view.cluster.membership.as_ref().ok_or_else(|| {
-        refused(
-            "this cluster has no certificates (insecure-lab): its members are listed in node.toml",
-        )
-    })
+    let reason =
+        "this cluster has no certificates (insecure-lab): its members are listed in node.toml";
+    let membership = ctx.view.cluster.membership.as_ref();
+    membership.ok_or_else(|| refused(reason))
 }
 
 /// Returns the handle for membership changes. Fails without a quorum, because a change would stay in the log and take
@@ -186,15 +171,18 @@ fn stranded_witness_warning(ctx: &NodeView, name: &str) -> Option<String> {
     ))
 }
 
-fn invitation_reply(from: IssuedJoinToken) -> InvitationReply {
-    InvitationReply {
+fn invitation_reply(
+    issued: Result<IssuedJoinToken, MembersError>,
+) -> Result<InvitationReply, ApiError> {
+    let from = issued.map_err(|it| members_api_error(&it))?;
+    Ok(InvitationReply {
         id: from.id,
         token: from.token,
         kind: from.kind.as_str().to_owned(),
         name: from.name.map(|name| name.to_string()),
         expires_unix_ms: from.expires_unix_s * 1_000,
         ..InvitationReply::default()
-    }
+    })
 }
 
 /// Converts a membership error to an API error, with its cause on the same line.

@@ -99,13 +99,8 @@ async fn handle_request(ctx: &Api, request: Request, node_slot: &NodeSlot) -> Op
             encode_peer_message(())
         }
         Request::DeleteSessions(ids) => {
-            let result = ctx
-                .view
-                .data_plane
-                .flows()
-                .delete_sessions(&ids)
-                .await
-                .ok()?;
+            let flows = ctx.view.data_plane.flows();
+            let result = flows.delete_sessions(&ids).await.ok()?;
             encode_peer_message((result.deleted, result.replicas))
         }
         Request::Journal(known) => encode_peer_message(ctx.records.entries_for_peer(known)),

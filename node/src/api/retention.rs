@@ -26,7 +26,6 @@ struct HistorySearch {
     function: Option<AggregateFunction>,
     time_range_unix_s: Range<u64>,
     tier: Tier,
-    /// The sampling interval, in seconds.
     sample_interval_s: u64,
 }
 
@@ -37,12 +36,8 @@ impl Handler<QueryStatsRequest> for Api {
         _: &CallContext,
     ) -> Result<StatsHistoryReply, ApiError> {
         let query = HistoryQuery::try_from(request).map_err(ApiError::invalid)?;
-        let function = query
-            .aggregate_function
-            .as_deref()
-            .map(str::parse)
-            .transpose();
-        let function = function.map_err(ApiError::refused)?;
+        let function = query.aggregate_function.as_deref().map(str::parse);
+        let function = function.transpose().map_err(ApiError::refused)?;
         let tiers = self.view.retention_tiers();
         let covering = tiers.iter().find(|tier| tier.duration >= query.span);
         let covering = covering.or(tiers.last());
@@ -69,10 +64,8 @@ impl Handler<QueryStatsRequest> for Api {
             tier: covering.tier,
             sample_interval_s: finest.interval.as_secs(),
         };
-        let series = self
-            .records
-            .with_archive(move |it| search.run(it))
-            .await??;
+        let searching = self.records.with_archive(move |it| search.run(it));
+        let series = searching.await??;
         Ok(StatsHistoryReply { series, ..reply })
     }
 }
@@ -107,14 +100,11 @@ impl Handler<ShowRetentionRequest> for Api {
         let profiles = router.into_iter().flat_map(|it| &it.monitoring.profiles);
         let kept = profiles.flat_map(|profile| {
             let metrics = profile.metrics.iter();
-            metrics.map(|(metric, description)| KeptMetric {
+            metrics.map(|(metric, help)| KeptMetric {
                 profile: profile.name.to_string(),
                 retention: profile.retention.as_str().to_owned(),
                 metric: metric.id(),
-                description: description
-                    .as_deref()
-                    .unwrap_or(metric.info.help)
-                    .to_owned(),
+                description: help.as_deref().unwrap_or(metric.info.help).to_owned(),
             })
         });
         Ok(RetentionReply {
@@ -175,9 +165,8 @@ impl HistorySearch {
             to_unix_ms: seconds_to_millis(gap.end),
         };
         // A gauge has no rate.
-        let function = self
-            .function
-            .filter(|it| is_counter || *it != AggregateFunction::Rate);
+        let applies = |it: &AggregateFunction| is_counter || *it != AggregateFunction::Rate;
+        let function = self.function.filter(applies);
         let points = points.unwrap_or_default().0;
         // Allow 3 s extra, because the peer's newest sample may still be in transit.
         let gaps = history.gaps(self.time_range_unix_s.clone(), self.sample_interval_s + 3);

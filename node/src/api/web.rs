@@ -22,6 +22,7 @@ use super::event_stream::stream_entries;
 use super::management::{audit_rate_limited, check_password};
 use crate::peer::rpc::Request;
 use crate::process::format::refused;
+use crate::process::inputs::WatchedInputs;
 use crate::records::{AUDIT_LOGIN, AUDIT_RECOVER_SESSION, RateClass};
 use crate::telemetry::collect::all_measures;
 use crate::telemetry::spans::{record_call_duration, trace_recovery};
@@ -43,11 +44,11 @@ impl WebPort for Api {
     }
 
     fn settings_changes(&self) -> BoxStream<'static, ()> {
-        let inputs = crate::process::inputs::WatchedInputs::default()
+        let inputs = WatchedInputs::default()
             .with(self.view.running_config.clone())
             .with(self.view.local_services.clone())
             .with(self.view.cluster.control.watch_members());
-        let next = async |mut inputs: crate::process::inputs::WatchedInputs| {
+        let next = async |mut inputs: WatchedInputs| {
             inputs.changed().await;
             Some(((), inputs))
         };
@@ -120,31 +121,21 @@ impl WebPort for Api {
     /// they return the role shortly.
     fn switched_over_at(&self) -> Option<Instant> {
         let statuses = self.view.roles.statuses();
-        let ordered = statuses.iter().filter(|it| {
-            matches!(
-                it.last_step_down_cause,
-                Some(TransitionCause::Release(
-                    SwitchoverReason::Order | SwitchoverReason::Maintenance
-                ))
-            )
-        });
-        let last = ordered
-            .filter_map(|it| Some(it.last_handover?.completed_at))
-            .max();
-        last.filter(|_| !self.view.roles.is_active())
+        let by_operator = [SwitchoverReason::Order, SwitchoverReason::Maintenance];
+        let causes = by_operator.map(|it| Some(TransitionCause::Release(it)));
+        let statuses = statuses.iter();
+        let ordered = statuses.filter(|it| causes.contains(&it.last_step_down_cause));
+        let times = ordered.filter_map(|it| Some(it.last_handover?.completed_at));
+        times.max().filter(|_| !self.view.roles.is_active())
     }
 
     fn send_to_peer(&self, message: Vec<u8>) -> ReplyFuture<'_, Vec<u8>> {
         Box::pin(async move {
             let request = Request::Sessions(message.into());
-            let answer = self
-                .peer
-                .call::<bytes::Bytes>(request, SESSION_SYNC_TIMEOUT)
-                .await;
+            let answer = self.peer.call(request, SESSION_SYNC_TIMEOUT).await;
             let subsystem = "other node's API";
-            answer
-                .map(Vec::from)
-                .map_err(|_| ApiError::NotRunning { subsystem })
+            let answer: bytes::Bytes = answer.map_err(|_| ApiError::NotRunning { subsystem })?;
+            Ok(answer.into())
         })
     }
 
@@ -162,11 +153,8 @@ impl WebPort for Api {
     }
 
     fn prometheus_text(&self) -> String {
-        telemetry::exposition(
-            &otel_resource(&self.view),
-            &metric_values(&self.view),
-            &all_measures(&self.telemetry),
-        )
+        let (resource, values) = (otel_resource(&self.view), metric_values(&self.view));
+        telemetry::exposition(&resource, &values, &all_measures(&self.telemetry))
     }
 
     fn record_call(&self, call: CompletedCall<'_>) {

@@ -84,7 +84,7 @@ async fn save_backup(args: &BackupArgs) -> Result<CommandOutput> {
     })
 }
 
-/// Reads and verifies a backup.
+/// Reads a backup file and verifies its integrity.
 pub(super) fn read_backup(file: &Path) -> Result<BackupFiles> {
     let context = || format!("cannot use {}", file.display());
     backup::decode(&cli::read_regular_file(file, backup::MAX_BACKUP_BYTES).with_context(context)?)
@@ -155,12 +155,10 @@ async fn running_configuration(bootstrap: &Bootstrap) -> Result<(String, Option<
 /// The text and the revision that `tandem show config` reports.
 async fn show_config(socket: &Path) -> Option<(String, u64)> {
     let parser = cli::ShowCommand::augment_subcommands(clap::Command::new("show"));
-    let matches = parser
-        .try_get_matches_from(["show", "config", "--json", "--socket", socket.to_str()?])
-        .ok()?;
-    let page = cli::show(&cli::ShowCommand::from_arg_matches(&matches).ok()?)
-        .await
-        .ok()?;
+    let words = ["show", "config", "--json", "--socket", socket.to_str()?];
+    let matches = parser.try_get_matches_from(words).ok()?;
+    let command = cli::ShowCommand::from_arg_matches(&matches).ok()?;
+    let page = cli::show(&command).await.ok()?;
     let reply: Value = serde_json::from_str(&page.out).ok()?;
     let text = reply.get("text")?.as_str()?.to_owned();
     Some((text, reply.get("revision")?.as_u64()?))

@@ -95,20 +95,17 @@ fn write_keys(
 /// Validates the configuration file for this node, and returns its absolute path and its policy warnings.
 fn checked_configuration(args: &InitArgs) -> anyhow::Result<(PathBuf, Vec<String>)> {
     let path = &args.configuration;
-    let unreadable = || format!("cannot read {}", path.display());
+    let shown = path.display();
+    let unreadable = || format!("cannot read {shown}");
     let file = std::fs::canonicalize(path).with_context(unreadable)?;
     let text = configuration_text(&file).with_context(unreadable)?;
     let invalid = |problems: Vec<config::Problem>| {
         let list = problem_lines(&problems);
-        anyhow::anyhow!("{} is not valid:\n{list}", path.display())
+        anyhow::anyhow!("{shown} is not valid:\n{list}")
     };
     let valid = config::check(&text).map_err(invalid)?;
-    plan::locate(&valid, &args.router, &args.node).with_context(|| {
-        format!(
-            "--router and --node must name a router and a node in {}",
-            path.display()
-        )
-    })?;
+    plan::locate(&valid, &args.router, &args.node)
+        .with_context(|| format!("--router and --node must name a router and a node in {shown}"))?;
     let problems = review_config(None, &valid, Some(&args.router)).problems;
     if problems.iter().any(config::Problem::is_error) {
         return Err(invalid(problems));

@@ -49,10 +49,8 @@ impl NodeToml<'_> {
         ]);
         let text = |path: &Path| path.display().to_string();
         root.insert("data-directory", value(text(self.data_directory)));
-        root.extend(
-            self.initial_configuration
-                .map(|path| ("configuration", text(path))),
-        );
+        let configuration = self.initial_configuration.map(text);
+        root.extend(configuration.map(|path| ("configuration", path)));
         for (key, ms) in [
             ("rtt-ms", self.timers.rtt_ms),
             ("election-timeout-ms", self.timers.election_timeout_ms),

@@ -82,10 +82,8 @@ fn restore(args: &RestoreArgs) -> Result<CommandOutput> {
 }
 
 fn required_file<'a>(content: &'a BackupFiles, name: &str) -> Result<&'a str> {
-    content
-        .get(name)
-        .map(String::as_str)
-        .with_context(|| format!("the backup has no {name}"))
+    let text = content.get(name).map(String::as_str);
+    text.with_context(|| format!("the backup has no {name}"))
 }
 
 fn invalid_backup_error(what: &str, problems: &[config::Problem]) -> anyhow::Error {
@@ -125,23 +123,15 @@ fn issue_certificate(content: &BackupFiles, saved: &Bootstrap, member: &Member) 
         cluster: DnsLabel::new(saved.cluster.as_str())?,
         member: DnsLabel::new(member.name.as_str())?,
     };
-    let mut chain =
-        Certificate::all_from_pem(required_file(content, CA_CERTIFICATE_FILE)?.as_bytes())?
-            .into_iter();
+    let ca_pem = required_file(content, CA_CERTIFICATE_FILE)?;
+    let mut chain = Certificate::all_from_pem(ca_pem.as_bytes())?.into_iter();
     let ca = chain.next().context("the backup has no CA certificate")?;
-    let authority = Authority::from_pem(
-        subject.cluster.clone(),
-        ca,
-        required_file(content, CA_KEY_FILE)?,
-    )?;
+    let ca_key = required_file(content, CA_KEY_FILE)?;
+    let authority = Authority::from_pem(subject.cluster.clone(), ca, ca_key)?;
     let (key, now) = (MemberKey::generate()?, Clock::start().unix_millis() / 1_000);
     let request = key.certificate_request(&subject)?;
-    let certificate = authority.sign(
-        (&subject.member, member.kind),
-        &request,
-        now,
-        Authority::MEMBER_LIFETIME_SECS,
-    )?;
+    let holder = (&subject.member, member.kind);
+    let certificate = authority.sign(holder, &request, now, Authority::MEMBER_LIFETIME_SECS)?;
     Ok(certificate.to_pem() + &key.to_pem())
 }
 
@@ -153,15 +143,10 @@ fn node_toml_settings(
     data_directory: &Path,
 ) -> Result<Table> {
     let mut table: Table = required_file(content, NODE_TOML_FILE)?.parse()?;
-    for key in [
-        "member",
-        "membership",
-        "name",
-        "configuration",
-        "heartbeat-key-file",
-    ] {
+    for key in ["member", "membership", "name", "configuration"] {
         table.remove(key);
     }
+    table.remove("heartbeat-key-file");
     table.insert("node".into(), member.name.as_str().into());
     let data = data_directory.to_str();
     let data = data.context("--data-directory is not UTF-8")?;
@@ -226,11 +211,8 @@ fn write_restored_files(
                 && identity.join(CA_CERTIFICATE_FILE).exists())
     };
     let file = directory.join(NODE_TOML_FILE);
-    let state = [
-        file.clone(),
-        data_directory.join("control"),
-        data_directory.join("removed"),
-    ];
+    let [control, removed] = ["control", "removed"].map(|name| data_directory.join(name));
+    let state = [file.clone(), control, removed];
     let foreign = others.iter().filter(|(path, text)| !is_ours(path, text));
     for path in state.iter().chain(foreign.map(|(path, _)| path)) {
         ensure!(

@@ -67,10 +67,8 @@ impl Actor for MemberListWriter {
 
     async fn handle(&mut self, _: Event<()>, now: Instant) {
         self.write_current_members();
-        self.retry_at = self
-            .last_write
-            .has_failed
-            .then(|| now + WRITE_RETRY_INTERVAL);
+        let has_failed = self.last_write.has_failed;
+        self.retry_at = has_failed.then(|| now + WRITE_RETRY_INTERVAL);
     }
 
     async fn stop(mut self) {

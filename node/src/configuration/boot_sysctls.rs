@@ -28,16 +28,12 @@ pub(crate) fn sysctl_file_writer(
     running: watch::Receiver<RunningConfig>,
 ) -> impl Actor {
     let render = move |running: &RunningConfig| {
-        let located = site.locate(&running.committed);
-        let devices = located
-            .into_iter()
-            .flat_map(|(_, node)| data_plane_devices(node));
-        let lines = devices
-            .filter(|it| is_literal_device_name(it))
-            .flat_map(sysctl_lines);
-        lines.fold(SYSCTL_FILE_HEADER.to_owned(), |text, line| {
-            text + &line + "\n"
-        })
+        let located = site.locate(&running.committed).into_iter();
+        let devices = located.flat_map(|(_, node)| data_plane_devices(node));
+        let devices = devices.filter(|it| is_literal_device_name(it));
+        let mut text = SYSCTL_FILE_HEADER.to_owned();
+        text.extend(devices.flat_map(sysctl_lines).map(|line| line + "\n"));
+        text
     };
     copy::ConfigFileWriter {
         file: (file, ReadAccess::Everybody),

@@ -28,13 +28,10 @@ pub(crate) struct ConfirmationTimer {
 
 impl ConfirmationTimer {
     pub(crate) fn new(control: Control, clock: Clock) -> Self {
+        let state = control.state();
         Self {
             inputs: WatchedInputs::default().with(control.watch()),
-            deadline: ConfirmationDeadline::resume(
-                &control.state(),
-                clock.unix_millis(),
-                clock.now(),
-            ),
+            deadline: ConfirmationDeadline::resume(&state, clock.unix_millis(), clock.now()),
             rollback_at: None,
             control,
             clock,

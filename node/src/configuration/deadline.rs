@@ -17,14 +17,13 @@ pub(super) struct ConfirmationDeadline(Option<((Revision, u64), Instant)>);
 impl ConfirmationDeadline {
     /// Computes, at startup, the remaining confirmation time of a pending commit in `state` from its timestamp.
     pub(super) fn resume(state: &ControlState, unix_ms: u64, now: Instant) -> Self {
-        Self(
-            pending_confirmation(state).map(|(commit @ (_, at_ms), timeout)| {
-                let is_plausible = at_ms <= unix_ms.saturating_add(MAX_CLOCK_SKEW_MS);
-                let age = Duration::from_millis(unix_ms.saturating_sub(at_ms));
-                let left = timeout.checked_sub(age).filter(|_| is_plausible);
-                (commit, left.map_or(Instant::START, |left| now + left))
-            }),
-        )
+        let deadline = pending_confirmation(state).map(|(commit @ (_, at_ms), timeout)| {
+            let is_plausible = at_ms <= unix_ms.saturating_add(MAX_CLOCK_SKEW_MS);
+            let age = Duration::from_millis(unix_ms.saturating_sub(at_ms));
+            let left = timeout.checked_sub(age).filter(|_| is_plausible);
+            (commit, left.map_or(Instant::START, |left| now + left))
+        });
+        Self(deadline)
     }
 
     /// Updates the deadline from `state`. Returns when the newest commit is rolled back, or `None` if it needs no

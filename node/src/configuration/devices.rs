@@ -58,7 +58,6 @@ fn interface_device_error(node: &Node, interface: InterfacePlan) -> Option<Devic
     }
 }
 
-/// Joins the device errors into one sentence.
 pub(crate) fn join_device_errors(errors: &[DeviceError]) -> String {
     let mut messages: Vec<_> = errors.iter().map(ToString::to_string).collect();
     // Several interfaces may be on one device.
@@ -90,7 +89,6 @@ pub(crate) struct DeviceCheckSchedule {
     /// The minimum delay between device checks, which doubles with each failure.
     backoff: Duration,
     fast_polling_until: Instant,
-    /// When the VRRP settings are next refreshed.
     vrrp_refresh_at: Instant,
 }
 
@@ -149,19 +147,14 @@ impl DeviceWatcher {
         let update = tokio::task::spawn_blocking(move || {
             if let Ok((router, node)) = site.locate(&running.valid) {
                 let found = data_plane.interfaces().devices();
-                for (role, group) in roles
-                    .iter()
-                    .zip(grouping.reconfigured(router, node).groups())
-                {
+                let grouping = grouping.reconfigured(router, node);
+                for (role, group) in roles.iter().zip(grouping.groups()) {
                     match plan::redundancy::group_settings((router, node), group, &found) {
                         Some(settings) => role.redundancy.reconfigure(settings),
                         None => role.redundancy.retire(),
                     }
-                    role.redundancy.track_neighbors(plan::neighbors::compile(
-                        (router, node),
-                        group,
-                        &found,
-                    ));
+                    let neighbors = plan::neighbors::compile((router, node), group, &found);
+                    role.redundancy.track_neighbors(neighbors);
                 }
             }
             data_plane.interfaces().kernel_address_conflicts()

@@ -22,7 +22,7 @@ use crate::plan;
 use crate::plan::firewall::FetchedAddresses;
 use crate::plan::forwarding::ProcessParams;
 use crate::plan::redundancy::GroupAssignment;
-use crate::process::site::{NodeIdentity, network_interfaces};
+use crate::process::site::NodeIdentity;
 use crate::roles::GroupRoles;
 
 /// Polling interval while this node catches up with the control group. Catching up may finish without a state change,
@@ -115,11 +115,8 @@ impl Actor for Reconciler {
         }
         let (state, has_caught_up) = (self.committed.get_and_update(), self.progress.has_caught_up);
         let resume = || ConfirmationDeadline::resume(&state, self.clock.unix_millis(), now);
-        let confirmation = self
-            .progress
-            .confirmation_deadline
-            .get_or_insert_with(resume);
-        let ends_at = confirmation.update(&state, now);
+        let confirmation = &mut self.progress.confirmation_deadline;
+        let ends_at = confirmation.get_or_insert_with(resume).update(&state, now);
         let ends_at = ends_at.filter(|_| previous_config(&state).is_some());
         let is_overdue = ends_at.is_some_and(|at| at <= now);
         self.reconcile(&state, cluster_generation, has_caught_up, is_overdue)
@@ -247,12 +244,10 @@ impl Reconciler {
         };
         let revision = next.revision;
         let (router, node) = self.site.locate(&next.valid)?;
-        let (plan, unresolved) = plan::forwarding::compile(
-            (self.process, &self.grouping.reconfigured(router, node)),
-            (next.valid.authority(), &next.fetched_addresses),
-            router,
-            node,
-        );
+        let grouping = self.grouping.reconfigured(router, node);
+        let policy = (next.valid.authority(), &*next.fetched_addresses);
+        let (plan, unresolved) =
+            plan::forwarding::compile((self.process, &grouping), policy, router, node);
         for route in unresolved {
             tracing::warn!(reason = %route.reason, prefix = %route.route.prefix, "static route");
         }
@@ -269,12 +264,8 @@ impl Reconciler {
                 | ReconfigureError::Stopped(_)),
             ) => return Err(error.into()),
         }
-        assign_preassigned_blocks(
-            &self.data_plane,
-            &self.progress.nat_block_nodes,
-            &self.site,
-            &next,
-        );
+        let nodes = &self.progress.nat_block_nodes;
+        assign_preassigned_blocks(&self.data_plane, nodes, &self.site, &next);
         tracing::info!(%revision, unconfirmed = next.reverted_revision.map(|it| it.0), "configuration applied");
         self.running.send(next);
         Ok(())
@@ -289,7 +280,7 @@ pub(crate) fn source_nat_addresses(
     let Ok((router, node)) = site.locate(&running.valid) else {
         return BTreeSet::new();
     };
-    network_interfaces(node)
+    plan::network_interfaces(node)
         .filter(|interface| interface.source_nat)
         .flat_map(|interface| &interface.addresses)
         .map(|address| address.interface.ip)

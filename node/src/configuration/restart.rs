@@ -9,7 +9,7 @@ use crate::process::site::NodeIdentity;
 pub(crate) const RESTART_REASON_TEXT: &str =
     "redundancy groups were added, removed, renamed or reordered since this node started";
 
-/// Why a node that started with the configuration `startup_config` must restart to apply `next`, or `None` if it need
+/// Why a node that started with the configuration `started_with` must restart to apply `next`, or `None` if it need
 /// not.
 pub(crate) fn restart_reason(
     started_with: &Valid,

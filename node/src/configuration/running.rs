@@ -123,7 +123,7 @@ pub(super) fn load_config(
     }))
 }
 
-/// The cluster generation created by the last forced quorum, if there was one.
+/// The cluster generation (lifetime of the control Raft group) that the last forced quorum began, if there was one.
 fn last_forced_generation(state: &ControlState) -> Option<ClusterGeneration> {
     let forced_quorums = state.forced_quorums().iter();
     forced_quorums.map(|it| it.cluster_generation).max()
@@ -222,10 +222,9 @@ async fn wait_for_committed(
     control_state: &mut watch::Receiver<ControlState>,
     clock: Clock,
 ) -> Result<RunningConfig, ConfigurationError> {
-    control_state
-        .wait_for(|state| state.config().is_some())
-        .await
-        .map_err(|_| ConfigurationError::ControlGroupStopped)?;
+    let has_config = |state: &ControlState| state.config().is_some();
+    let committed = control_state.wait_for(has_config).await;
+    committed.map_err(|_| ConfigurationError::ControlGroupStopped)?;
     wait_for_log_replay(control, clock).await;
     wait_for_catch_up(control, clock).await;
     let state = control_state.get();
@@ -251,9 +250,8 @@ async fn wait_for_log_replay(control: &Control, clock: Clock) {
         if is_replayed {
             return;
         }
-        clock
-            .wait_until(Some(clock.now() + STATUS_POLL_INTERVAL))
-            .await;
+        let poll_at = clock.now() + STATUS_POLL_INTERVAL;
+        clock.wait_until(Some(poll_at)).await;
     }
 }
 
@@ -310,8 +308,7 @@ fn read_initial_config(path: &Path) -> Result<(String, Valid), ConfigurationErro
 }
 
 fn invalid_config_error(origin: String, problems: &[Problem]) -> ConfigurationError {
-    let lines: Vec<_> = problems.iter().map(ToString::to_string).collect();
-    let list = lines.join("\n");
+    let list = crate::review::problem_lines(problems);
     ConfigurationError::Invalid { origin, list }
 }
 
@@ -340,9 +337,8 @@ async fn propose_initial_config(
             Ok(refused) => return ConfigurationError::Refused(refused),
             Err(error) if error.is_retryable() => {
                 tracing::info!(%error, "the first configuration waits for a quorum");
-                clock
-                    .wait_until(Some(clock.now() + PROPOSE_RETRY_INTERVAL))
-                    .await;
+                let retry_at = clock.now() + PROPOSE_RETRY_INTERVAL;
+                clock.wait_until(Some(retry_at)).await;
             }
             Err(error) => return ConfigurationError::Propose(error),
         }

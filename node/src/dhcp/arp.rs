@@ -39,8 +39,7 @@ impl ArpSocket {
             let packet = bytes.get(..length).and_then(Packet::parse);
             Some(ifindex.zip(packet.map(|it| it.sender)))
         };
-        std::iter::from_fn(receive)
-            .take(MAX_REPLIES_PER_READ)
-            .flatten()
+        let replies = std::iter::from_fn(receive);
+        replies.take(MAX_REPLIES_PER_READ).flatten()
     }
 }

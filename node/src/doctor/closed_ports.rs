@@ -33,9 +33,9 @@ pub(super) fn check_closed_ports(site: &MachineConfig, check: &mut Check<'_>) {
         check_current_sysctls(device, check);
     }
     check_boot_sysctls(&ports, &boot_sysctls::sysctl_file_path(node_toml), check);
+    let ports = ports.join(", ");
     check.ok_if_no_finding(format!(
-        "closed to this machine's Linux, also at boot: {}",
-        ports.join(", ")
+        "closed to this machine's Linux, also at boot: {ports}"
     ));
 }
 
@@ -69,10 +69,8 @@ fn check_boot_sysctls(ports: &[&str], file: &Path, check: &mut Check<'_>) {
     } else {
         format!("start the node, and let it write {}", file.display())
     };
-    check.warn(
-        format!("open from boot until the node starts: {}", open.join(", ")),
-        fix,
-    );
+    let found = format!("open from boot until the node starts: {}", open.join(", "));
+    check.warn(found, fix);
 }
 
 fn ports_left_open<'a>(settings: &str, ports: &[&'a str]) -> Vec<&'a str> {

@@ -27,9 +27,8 @@ pub(super) fn check_frr(site: &MachineConfig, check: &mut Check<'_>) {
 }
 
 pub(super) async fn check_dnsmasq(check: &mut Check<'_>) {
-    let banner = command_output("dnsmasq", &["--version"])
-        .await
-        .unwrap_or_default();
+    let banner = command_output("dnsmasq", &["--version"]).await;
+    let banner = banner.unwrap_or_default();
     let rest = banner.strip_prefix("Dnsmasq version ");
     match rest.and_then(|it| it.split_whitespace().next()) {
         Some(version) => check.ok_if_no_finding(format!("dnsmasq {version}")),
@@ -38,10 +37,8 @@ pub(super) async fn check_dnsmasq(check: &mut Check<'_>) {
 }
 
 pub(super) async fn check_tcpdump(check: &mut Check<'_>) {
-    let banner = command_output("tcpdump", &["--version"])
-        .await
-        .unwrap_or_default();
-    match banner.lines().next() {
+    let banner = command_output("tcpdump", &["--version"]).await;
+    match banner.unwrap_or_default().lines().next() {
         Some(version) => check.ok_if_no_finding(version.replace(" version", "")),
         None => check.skip("not installed; only capture filters need it"),
     }

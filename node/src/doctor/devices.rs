@@ -44,10 +44,8 @@ pub(super) struct Devices {
 pub(super) async fn check_devices(site: &MachineConfig, check: &mut Check<'_>) -> Devices {
     let listing = command_output("ip", &["-json", "address", "show"]).await;
     let Some(links) = listing.and_then(|it| serde_json::from_str::<Vec<IpLink>>(&it).ok()) else {
-        check.warn(
-            "cannot list the devices with 'ip -json address'",
-            "install the package iproute2",
-        );
+        let fix = "install the package iproute2";
+        check.warn("cannot list the devices with 'ip -json address'", fix);
         return Devices::default();
     };
     if site.devices.is_empty() {
@@ -59,10 +57,8 @@ pub(super) async fn check_devices(site: &MachineConfig, check: &mut Check<'_>) -
             check_link(link, check);
             forwarding.push(link.clone());
         } else {
-            check.error(
-                format!("there is no device {name}"),
-                "use a name that 'ip link' lists, or create the device",
-            );
+            let fix = "use a name that 'ip link' lists, or create the device";
+            check.error(format!("there is no device {name}"), fix);
         }
     }
     for link in &links {
@@ -71,10 +67,8 @@ pub(super) async fn check_devices(site: &MachineConfig, check: &mut Check<'_>) -
     for ha_link in site.bootstrap.iter().flat_map(|it| &it.ha_links) {
         let (name, address) = (&ha_link.name, ha_link.local.ip());
         let mut assigned = links.iter().flat_map(|it| &it.addr_info);
-        if !(address.is_unspecified()
-            || address.is_loopback()
-            || assigned.any(|it| it.local == address))
-        {
+        let is_assigned = assigned.any(|it| it.local == address);
+        if !(address.is_unspecified() || address.is_loopback() || is_assigned) {
             check.error(
                 format!("no device has {address}, the address of HA link {name}"),
                 "assign it in the system's network configuration, or correct node.toml",
@@ -94,17 +88,13 @@ fn check_link(link: &IpLink, check: &mut Check<'_>) {
     let name = &link.ifname;
     let has = |flag| link.flags.iter().any(|it| it == flag);
     if link.kind != "ether" {
-        check.error(
-            format!("{name} is not an Ethernet device"),
-            "choose another device",
-        );
+        let found = format!("{name} is not an Ethernet device");
+        check.error(found, "choose another device");
     } else if !has("UP") {
         check.error(format!("{name} is down"), format!("ip link set {name} up"));
     } else if !has("LOWER_UP") {
-        check.error(
-            format!("{name} has no carrier"),
-            "check the cable and the switch port",
-        );
+        let found = format!("{name} has no carrier");
+        check.error(found, "check the cable and the switch port");
     }
     if let Some(master) = &link.master {
         check.error(
@@ -117,22 +107,16 @@ fn check_link(link: &IpLink, check: &mut Check<'_>) {
 fn check_against_configuration(site: &MachineConfig, link: &IpLink, check: &mut Check<'_>) {
     let name = &link.ifname;
     let devices = || site.node.iter().flat_map(|it| &it.device_interfaces);
-    for IpLinkAddress {
-        local,
-        prefixlen,
-        scope,
-    } in &link.addr_info
-    {
+    for address in &link.addr_info {
+        let (local, prefixlen) = (&address.local, address.prefixlen);
         let fix = format!("ip address del {local}/{prefixlen} dev {name}");
         let mut own = devices()
             .flat_map(|it| &it.network_interfaces)
             .flat_map(|it| &it.addresses);
         if own.any(|it| it.interface.ip == *local || it.interface.utility == Some(*local)) {
-            check.error(
-                format!("the kernel has the router's address {local} on {name}"),
-                fix,
-            );
-        } else if scope == "global" && site.devices.contains(name) {
+            let found = format!("the kernel has the router's address {local} on {name}");
+            check.error(found, fix);
+        } else if address.scope == "global" && site.devices.contains(name) {
             check.warn(
                 format!("{name} has the kernel address {local}, which is unreachable while the node runs"),
                 format!("move its users to another device, then run '{fix}'"),

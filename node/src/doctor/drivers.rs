@@ -10,9 +10,8 @@ pub(super) async fn check_drivers(devices: &Devices, report: &mut Report) {
         return report.start_check("offloads").skip("no device to check");
     }
     if command_output("ethtool", &["--version"]).await.is_none() {
-        report
-            .start_check("drivers")
-            .warn("cannot run ethtool", "install the package ethtool");
+        let mut check = report.start_check("drivers");
+        check.warn("cannot run ethtool", "install the package ethtool");
         return report.start_check("offloads").skip("cannot run ethtool");
     }
     let mut drivers = Vec::new();
@@ -25,18 +24,15 @@ pub(super) async fn check_drivers(devices: &Devices, report: &mut Report) {
             drivers.push(format!("{name}: {driver}"));
         }
     }
-    report
-        .start_check("drivers")
-        .ok_if_no_finding(drivers.join(", "));
-    report
-        .start_check("offloads")
-        .ok_if_no_finding("no setting needs a change");
+    let mut check = report.start_check("drivers");
+    check.ok_if_no_finding(drivers.join(", "));
+    let mut check = report.start_check("offloads");
+    check.ok_if_no_finding("no setting needs a change");
 }
 
 async fn ethtool_output(query: &str, device: &str) -> String {
-    command_output("ethtool", &[query, device])
-        .await
-        .unwrap_or_default()
+    let output = command_output("ethtool", &[query, device]).await;
+    output.unwrap_or_default()
 }
 
 async fn check_driver(name: &str, driver: &str, is_lower: bool, check: &mut Check<'_>) {

@@ -17,10 +17,8 @@ pub(super) fn read_or_empty(path: impl AsRef<Path>) -> String {
 
 /// The entries of a directory, or none if it is unreadable.
 pub(super) fn directory_entries(directory: &str) -> impl Iterator<Item = PathBuf> + use<> {
-    let entries = std::fs::read_dir(PathBuf::from(directory))
-        .into_iter()
-        .flatten();
-    entries.flatten().map(|entry| entry.path())
+    let entries = std::fs::read_dir(PathBuf::from(directory)).into_iter();
+    entries.flatten().flatten().map(|entry| entry.path())
 }
 
 /// The standard output of a program, if it succeeds in time.
@@ -45,7 +43,6 @@ pub(super) async fn command_output(
 /// The value in the last line of `text` that has the form `name: value` or `name=value`.
 pub(super) fn find_field_value<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     let mut fields = text.lines().filter_map(|line| line.split_once([':', '=']));
-    fields
-        .rfind(|(key, _)| key.trim() == name)
-        .map(|(_, value)| value.trim())
+    let (_, value) = fields.rfind(|(key, _)| key.trim() == name)?;
+    Some(value.trim())
 }

@@ -16,13 +16,11 @@ pub(super) fn check_kernel(check: &mut Check<'_>) {
     let mut numbers = release
         .split(|c: char| !c.is_ascii_digit())
         .map_while(|it| it.parse().ok());
+    let (major, minor) = MIN_KERNEL_VERSION;
     match numbers.next().zip(numbers.next()) {
         Some(version) if version < MIN_KERNEL_VERSION => check.error(
             format!("Linux {release} is not supported"),
-            format!(
-                "install Linux {}.{} or later",
-                MIN_KERNEL_VERSION.0, MIN_KERNEL_VERSION.1
-            ),
+            format!("install Linux {major}.{minor} or later"),
         ),
         Some(_) => {}
         None => check.skip("cannot read the kernel version from /proc"),

@@ -18,9 +18,8 @@ pub(super) async fn check_network_managers(devices: &Devices, check: &mut Check<
 }
 
 async fn check_network_manager(name: &str, check: &mut Check<'_>) {
-    let Some(device) =
-        command_output("nmcli", &["-t", "-f", "GENERAL", "device", "show", name]).await
-    else {
+    let arguments = ["-t", "-f", "GENERAL", "device", "show", name];
+    let Some(device) = command_output("nmcli", &arguments).await else {
         return;
     };
     if find_field_value(&device, "GENERAL.STATE").is_none_or(|it| it.contains("unmanaged")) {
@@ -47,11 +46,8 @@ fn check_networkd(link: &IpLink, check: &mut Check<'_>) {
     };
     let drop_ins = find_field_value(&state, "NETWORK_FILE_DROP_INS").unwrap_or_default();
     let drop_ins = drop_ins.trim_matches('"').split(':');
-    let texts: Vec<_> = [file]
-        .into_iter()
-        .chain(drop_ins)
-        .map(read_or_empty)
-        .collect();
+    let files = [file].into_iter().chain(drop_ins);
+    let texts: Vec<_> = files.map(read_or_empty).collect();
     let settings = texts.join("\n");
     let is_set = |name| {
         find_field_value(&settings, name)
@@ -66,9 +62,8 @@ fn check_networkd(link: &IpLink, check: &mut Check<'_>) {
 }
 
 fn check_ifupdown(name: &str, check: &mut Check<'_>) {
-    for file in
-        directory_entries("/etc/network/interfaces.d").chain(["/etc/network/interfaces".into()])
-    {
+    let included = directory_entries("/etc/network/interfaces.d");
+    for file in included.chain(["/etc/network/interfaces".into()]) {
         for line in read_or_empty(&file).lines() {
             if let ["iface", device, family, method, ..] =
                 line.split_whitespace().collect::<Vec<_>>()[..]
@@ -87,9 +82,8 @@ fn check_ifupdown(name: &str, check: &mut Check<'_>) {
 /// Warns about DHCP clients on `links` and about VRRP daemons that run in this network namespace.
 fn check_conflicting_daemons(links: &[IpLink], check: &mut Check<'_>) {
     let namespace = std::fs::read_link("/proc/self/ns/net").ok();
-    for process in
-        directory_entries("/proc").filter(|it| it.join("ns/net").read_link().ok() == namespace)
-    {
+    let processes = directory_entries("/proc");
+    for process in processes.filter(|it| it.join("ns/net").read_link().ok() == namespace) {
         match read_or_empty(process.join("comm")).as_str() {
             program @ ("keepalived" | "vrrpd" | "ucarp") => check.warn(
                 format!("{program} is running and may claim the same addresses"),

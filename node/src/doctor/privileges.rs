@@ -29,9 +29,8 @@ pub(super) fn check_privileges(site: &MachineConfig, node: Option<NodePid>, chec
     };
     let [status, limits, users] =
         ["status", "limits", "uid_map"].map(|file| read_or_empty(format!("{directory}/{file}")));
-    let Some(effective) =
-        find_field_value(&status, "CapEff").and_then(|it| u64::from_str_radix(it, 16).ok())
-    else {
+    let mask = find_field_value(&status, "CapEff");
+    let Some(effective) = mask.and_then(|it| u64::from_str_radix(it, 16).ok()) else {
         return check.skip(format!("cannot read the capabilities of {subject}"));
     };
     let (bootstrap, router) = (site.bootstrap.as_ref(), site.router.as_ref());

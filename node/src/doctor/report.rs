@@ -67,12 +67,8 @@ impl fmt::Display for Report {
         let new_line = format!("\n{:27}", "");
         for finding in &self.0 {
             let found = finding.description.replace('\n', &new_line);
-            write!(
-                f,
-                "{:9}{:18}{found}",
-                finding.status.name(),
-                finding.check_name
-            )?;
+            let (status, name) = (finding.status.name(), finding.check_name);
+            write!(f, "{status:9}{name:18}{found}")?;
             if let Some(fix) = &finding.fix {
                 write!(f, "{new_line}fix: {fix}")?;
             }

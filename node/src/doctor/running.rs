@@ -48,42 +48,33 @@ pub(super) async fn check_running_node(
         return skip_virtual_mac_probe(site, &mut report.start_check("virtual-mac")).await;
     };
     let socket = &bootstrap.api_socket;
-    let (ha, interfaces) = match tokio::try_join!(
-        run_show_as_json(socket, "ha"),
-        run_show_as_json(socket, "interfaces")
-    ) {
+    let show = |view| run_show_as_json(socket, view);
+    let (ha, interfaces) = match tokio::try_join!(show("ha"), show("interfaces")) {
         Ok(replies) => replies,
         Err(error) => {
             let fix = "see the node's log: 'journalctl -u tandem'";
             return report.start_check("node").error(error.to_string(), fix);
         }
     };
+    let mut check = report.start_check("fast-path");
     if bootstrap.fast_path == FastPathChoice::Off {
-        report
-            .start_check("fast-path")
-            .skip("node.toml turns it off");
+        check.skip("node.toml turns it off");
     } else {
-        check_fast_path(&interfaces, &mut report.start_check("fast-path"));
+        check_fast_path(&interfaces, &mut check);
     }
-    for failed in json_array_field(&ha, "checks") {
-        let (found, fix) = (
-            json_string_field(failed, "found"),
-            json_string_field(failed, "next_step"),
-        );
-        match json_string_field(failed, "name") {
+    for failed in json_array(&ha, "checks") {
+        let [found, fix] = ["found", "next_step"].map(|key| json_string(failed, key));
+        match json_string(failed, "name") {
             "virtual-mac" => report.start_check("virtual-mac").error(found, fix),
             "clocks" => report.start_check("clocks").warn(found, fix),
             "roles" | "devices" | "addresses" => report.start_check("node").error(found, fix),
             _ => report.start_check("node").warn(found, fix),
         }
     }
-    report.start_check("node").ok_if_no_finding(format!(
-        "{}, {}",
-        json_string_field(&ha, "role"),
-        json_string_field(&ha, "verdict")
-    ));
-    let failed =
-        |name| json_array_field(&ha, "checks").any(|it| json_string_field(it, "name") == name);
+    let summary = ["role", "verdict"].map(|key| json_string(&ha, key));
+    let mut check = report.start_check("node");
+    check.ok_if_no_finding(summary.join(", "));
+    let failed = |name| json_array(&ha, "checks").any(|it| json_string(it, "name") == name);
     let has_standby =
         bootstrap.peer().is_some() && !["peer", "roles", "standby"].into_iter().any(failed);
     let mut check = report.start_check("virtual-mac");
@@ -96,13 +87,10 @@ pub(super) async fn check_running_node(
 
 fn check_fast_path(interfaces: &Value, check: &mut Check<'_>) {
     let mut levels = Vec::new();
-    for interface in json_array_field(interfaces, "interfaces") {
-        let device = json_string_field(interface, "device");
-        match json_string_field(interface, "fast_path_missing") {
-            "" => levels.push(format!(
-                "{device}: {}",
-                json_string_field(interface, "fast_path")
-            )),
+    for interface in json_array(interfaces, "interfaces") {
+        let [device, level] = ["device", "fast_path"].map(|key| json_string(interface, key));
+        match json_string(interface, "fast_path_missing") {
+            "" => levels.push(format!("{device}: {level}")),
             reason => check.warn(
                 format!("{device}: {reason}"),
                 "remove this cause and restart the node, or set fast-path = \"off\" in node.toml",
@@ -144,11 +132,11 @@ async fn run_show_as_json(socket: &Path, view: &str) -> anyhow::Result<Value> {
     Ok(serde_json::from_str(&page.out)?)
 }
 
-fn json_array_field<'a>(object: &'a Value, key: &str) -> std::slice::Iter<'a, Value> {
+fn json_array<'a>(object: &'a Value, key: &str) -> std::slice::Iter<'a, Value> {
     let list = object.get(key).and_then(Value::as_array);
     list.map(|it| it.iter()).unwrap_or_default()
 }
 
-fn json_string_field<'a>(object: &'a Value, key: &str) -> &'a str {
+fn json_string<'a>(object: &'a Value, key: &str) -> &'a str {
     object.get(key).and_then(Value::as_str).unwrap_or_default()
 }

@@ -74,16 +74,12 @@ impl MachineConfig {
         let valid = match cli::configuration_text(&file).map(|text| config::check(&text)) {
             Ok(Ok(valid)) => valid,
             Ok(Err(_)) => {
-                return check.error(
-                    format!("{path} is not valid"),
-                    format!("correct what 'tandem validate {path}' lists"),
-                );
+                let fix = format!("correct what 'tandem validate {path}' lists");
+                return check.error(format!("{path} is not valid"), fix);
             }
             Err(error) => {
-                return check.error(
-                    format!("cannot read {path}: {error}"),
-                    "check the path, and run the command as root",
-                );
+                let fix = "check the path, and run the command as root";
+                return check.error(format!("cannot read {path}: {error}"), fix);
             }
         };
         let name = bootstrap.local_member().map_or("", |it| it.name.as_str());

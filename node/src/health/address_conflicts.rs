@@ -62,21 +62,18 @@ impl HealthMonitor {
             return Vec::new();
         };
         let interfaces = self.data_plane.interfaces().list();
-        let found: Vec<_> = claims
-            .iter()
-            .filter_map(|claim| {
-                let mut interfaces = interfaces.iter();
-                let interface = interfaces.find(|found| found.giid == claim.interface)?;
-                let (ip, name, mac) = (claim.ip, &interface.name, claim.mac);
-                Some(if claim.is_our_mac {
-                    format!(
-                        "another router answers for {ip} on {name} with the same MAC address, {mac}"
-                    )
-                } else {
-                    format!("address {ip} on {name} is claimed by station {mac}, too")
-                })
+        let found = claims.iter().filter_map(|claim| {
+            let interface = interfaces.iter().find(|it| it.giid == claim.interface)?;
+            let (ip, name, mac) = (claim.ip, &interface.name, claim.mac);
+            Some(if claim.is_our_mac {
+                format!(
+                    "another router answers for {ip} on {name} with the same MAC address, {mac}"
+                )
+            } else {
+                format!("address {ip} on {name} is claimed by station {mac}, too")
             })
-            .collect();
+        });
+        let found: Vec<_> = found.collect();
         let is_due = history.defended_at.is_none_or(|at| {
             newest.last_seen_at + ARP_LOCKTIME_MARGIN > at
                 && now.saturating_since(at) >= DEFEND_INTERVAL
@@ -92,9 +89,7 @@ impl HealthMonitor {
         }
         if is_due {
             history.defended_at = Some(now);
-            self.roles
-                .iter()
-                .for_each(|role| role.redundancy.announce());
+            self.roles.iter().for_each(|it| it.redundancy.announce());
             self.data_plane.fabric().reannounce_addresses();
         }
         found

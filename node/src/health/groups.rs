@@ -19,8 +19,8 @@ const MAX_MISSED_ADVERTISEMENTS: u32 = 5;
 const MIN_ADVERTISEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl HealthMonitor {
-    /// Passes the health of each link to the fabric, so that the data plane avoids local links that appear broken and
-    /// uses only verified links of the peer.
+    /// Passes the health of each link to the fabric (forwarding through the peer), so that the data plane avoids local
+    /// links that appear broken and uses only verified links of the peer.
     pub(super) fn update_fabric_link_health(&self) {
         let (statuses, now) = (self.roles.statuses(), self.clock.now());
         let members = statuses.iter().flat_map(|status| {
@@ -30,12 +30,8 @@ impl HealthMonitor {
         let missing = members.flat_map(|member| member.interfaces.iter().copied());
         let fabric = self.data_plane.fabric();
         fabric.set_missing_advertisements(missing.collect());
-        fabric.set_isolated(
-            statuses
-                .iter()
-                .flat_map(|it| isolated_interfaces(it))
-                .collect(),
-        );
+        let isolated = statuses.iter().flat_map(|it| isolated_interfaces(it));
+        fabric.set_isolated(isolated.collect());
         let answered = statuses.iter().flat_map(|status| verified_by_peer(status));
         // A neighbour on one VLAN of a trunk proves nothing about the others.
         let answered = answered.filter(|member| member.interfaces.len() == 1);
@@ -104,24 +100,18 @@ impl HealthMonitor {
         drill::overdue_standby(&state, group.as_deref(), standby, configured, now)
     }
 
-    /// The name of each node whose last drill for a group failed, with the drill's finding.
+    /// The name of each node whose last failover drill for a group failed, with the drill's finding.
     pub(super) fn failed_drills(&self) -> Vec<(String, String)> {
         let (state, nodes) = (self.cluster.control.state(), self.site.node_ids());
         let roles = self.roles.iter();
         let pairs = roles.flat_map(|role| nodes.iter().map(move |node| (role, *node)));
         let failed =
             pairs.filter_map(|(role, node)| drill::last_failed_drill(&state, &role.name, node));
-        failed
-            .map(|report| {
-                (
-                    self.site.name(report.tested_node),
-                    report.failure_reason.clone(),
-                )
-            })
-            .collect()
+        let rows = failed.map(|it| (self.site.name(it.tested_node), it.failure_reason.clone()));
+        rows.collect()
     }
 
-    /// Whether this node is active for a drill. The peer then needs this node's packet counters at every poll.
+    /// Whether this node is active for a failover drill. The peer then needs this node's packet counters at every poll.
     pub(super) fn is_active_for_drill(&self) -> bool {
         let mut roles = self.roles.iter();
         roles.any(|role| role.is_active() && role.is_temporarily_active())

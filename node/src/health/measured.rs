@@ -33,13 +33,12 @@ impl HealthMonitor {
         }
         let links = statuses.iter().flat_map(|it| self.link_faults(it));
         let checks = || statuses.iter().map(|it| &it.link_checks);
+        let unanswered = checks().flat_map(|it| it.unanswered_hosts.clone());
         HealthMeasurements {
             services,
             listening: report.listening_services.clone(),
             links: links.collect(),
-            unanswered: checks()
-                .flat_map(|it| it.unanswered_hosts.clone())
-                .collect(),
+            unanswered: unanswered.collect(),
             reached: checks().flat_map(|it| it.reachable_hosts.clone()).collect(),
         }
     }
@@ -47,11 +46,11 @@ impl HealthMonitor {
     /// Describes the services and interfaces that would not work if this node were active, except those in
     /// `interfaces_down`.
     pub(super) fn unavailable_services(&self, interfaces_down: &[Name]) -> Vec<String> {
-        let HealthMeasurements {
-            services, links, ..
-        } = self.measurements();
-        let services = services.into_iter().filter(|it| it.impact.is_local());
-        let links = links
+        let measured = self.measurements();
+        let services = measured.services.into_iter();
+        let services = services.filter(|it| it.impact.is_local());
+        let links = measured
+            .links
             .into_iter()
             .filter(|it| it.kind == LinkFaultKind::Isolated && !interfaces_down.contains(&it.link));
         let links = links.map(|it| format!("interface {} passes no traffic", it.description));
@@ -73,11 +72,8 @@ impl HealthMonitor {
             kinds.into_iter().find_map(|(state, kind)| {
                 let has_state = |it: &&Giid| status.link_checks.networks.get(*it) == Some(&state);
                 let mut failing = member.interfaces.iter().filter(has_state);
-                let mut names: Vec<_> = failing
-                    .by_ref()
-                    .take(MAX_LISTED_INTERFACES)
-                    .map(name)
-                    .collect();
+                let listed = failing.by_ref().take(MAX_LISTED_INTERFACES);
+                let mut names: Vec<_> = listed.map(name).collect();
                 if let more @ 1.. = failing.count() {
                     names.push(format!("and {more} more"));
                 }

@@ -46,6 +46,10 @@ impl HealthMonitor {
         let statuses = || redundancy.iter().map(Arc::as_ref);
         let missing = statuses().flat_map(|it| devices_without_advertisements(it, now));
         let filtered = statuses().flat_map(|it| devices_with_filtered_advertisements(it, now));
+        let conditions = self.conditions.get();
+        let failed = conditions
+            .iter()
+            .filter(|it| it.penalty_input.reachability != NeighborReachability::Reached);
         NodeFacts {
             name: self.site.node.clone(),
             role: assessment.role,
@@ -58,13 +62,7 @@ impl HealthMonitor {
             missing_adverts_on: missing.collect(),
             filtered_adverts_on: filtered.collect(),
             neighbors_lost: statuses().flat_map(unreachable_neighbors).collect(),
-            conditions_failed: self
-                .conditions
-                .get()
-                .iter()
-                .filter(|it| it.penalty_input.reachability != NeighborReachability::Reached)
-                .map(|it| it.name.clone())
-                .collect(),
+            conditions_failed: failed.map(|it| it.name.clone()).collect(),
             address_conflicts,
             kernel_addresses,
             out_of_service: self.data_plane.interfaces().out_of_service(),
@@ -93,18 +91,16 @@ impl HealthMonitor {
         (drift, redundancy): (&DriftStatus, &[Arc<Redundancy>]),
         now: Instant,
     ) -> PairFacts {
-        let links: Vec<_> = redundancy
-            .iter()
-            .take(1)
-            .filter(|_| peer.is_some())
+        let first = redundancy.iter().take(1).filter(|_| peer.is_some());
+        let links = first
             .flat_map(|status| &status.links)
             .map(|link| LinkFacts {
                 name: link.name.clone(),
                 up: link.up,
                 peer_receives: link.is_bidirectional,
                 loss_percent: link.scattered_loss_percent,
-            })
-            .collect();
+            });
+        let links: Vec<_> = links.collect();
         let peer_status = drift.status_of(peer.as_ref());
         let report = peer_status
             .filter(|peer| peer.is_fresh(now) && Some(peer.received_at) > history.peer_down_at);
@@ -191,12 +187,9 @@ impl HealthState {
         other: Option<Revision>,
         now: Instant,
     ) -> Option<Revision> {
-        let Some(other) = other else {
-            self.peer_config_differs_since = None;
-            return None;
-        };
-        let since = *self.peer_config_differs_since.get_or_insert(now);
-        Some(other).filter(|_| now - since > PEER_GRACE_PERIOD)
+        self.peer_config_differs_since = other.and(self.peer_config_differs_since.or(Some(now)));
+        let since = self.peer_config_differs_since?;
+        other.filter(|_| now - since > PEER_GRACE_PERIOD)
     }
 
     /// Whether invalid datagrams have recently arrived on the HA links.

@@ -106,10 +106,8 @@ impl ClientLink {
         self.open_flows.send_modify(|all| {
             all.insert(flow);
         });
-        ReplyFilterGuard {
-            link: self.clone(),
-            flow,
-        }
+        let link = self.clone();
+        ReplyFilterGuard { link, flow }
     }
 }
 
@@ -133,9 +131,8 @@ async fn create_link(addresses: &[IpAddr]) -> Result<u32> {
     let netlink = Netlink::open()?;
     let [inner, outer] = netlink.ensure_veth(&veth).await?;
     for address in veth.addresses {
-        netlink
-            .add_source_route(address, inner, CLIENT_LINK_MTU, false)
-            .await?;
+        let adding = netlink.add_source_route(address, inner, CLIENT_LINK_MTU, false);
+        adding.await?;
     }
     Ok(outer)
 }

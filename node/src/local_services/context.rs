@@ -55,10 +55,7 @@ impl LocalServicesStatus {
     pub(crate) fn web_endpoints(&self, main: SocketAddr) -> Vec<SocketAddr> {
         let is_covered =
             |ip: &IpAddr| main.ip().is_unspecified() && (main.is_ipv6() || ip.is_ipv4());
-        self.web_addresses
-            .iter()
-            .filter(|ip| !is_covered(ip))
-            .map(|ip| SocketAddr::new(*ip, main.port()))
-            .collect()
+        let others = self.web_addresses.iter().filter(|ip| !is_covered(ip));
+        others.map(|ip| SocketAddr::new(*ip, main.port())).collect()
     }
 }

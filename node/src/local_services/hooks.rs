@@ -108,11 +108,8 @@ impl HookRunner {
                 let (hooks, node, status) =
                     (self.hooks.clone(), self.node.clone(), self.status.clone());
                 self.current_task.spawn(async move {
-                    publish_hook_errors(
-                        &status,
-                        &group,
-                        &run_hooks(&hooks, role, &group, &node).await,
-                    );
+                    let errors = run_hooks(&hooks, role, &group, &node).await;
+                    publish_hook_errors(&status, &group, &errors);
                 });
                 return true;
             }

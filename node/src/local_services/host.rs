@@ -88,8 +88,8 @@ impl Actor for HostLinks {
             self.link.services = Arc::clone(&services);
             self.packets
                 .set_filter(move |candidate| services.punt_verdict(candidate));
-            if let Err(error) = host_interfaces::delete_unconfigured(&node.device_interfaces).await
-            {
+            let devices = &node.device_interfaces;
+            if let Err(error) = host_interfaces::delete_unconfigured(devices).await {
                 tracing::warn!("{error:#}");
             }
         }

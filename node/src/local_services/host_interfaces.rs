@@ -12,10 +12,9 @@ pub(super) async fn ensure_host_interface(device: &DeviceInterface) -> Result<()
     let Some((linux_device, network)) = device.host_device.as_deref().zip(network) else {
         return Ok(());
     };
-    let addresses = network
-        .addresses
-        .iter()
-        .filter_map(|it| IpNet::new(it.gateway?, it.interface.prefix_len).ok());
+    let addresses = network.addresses.iter();
+    let addresses =
+        addresses.filter_map(|it| IpNet::new(it.gateway?, it.interface.prefix_len).ok());
     let veth = Veth {
         linux_device,
         data_plane_device: &device.interface_name,
@@ -33,9 +32,8 @@ pub(super) async fn delete_unconfigured(devices: &[DeviceInterface]) -> Result<(
         .map(|it| it.name().to_string_lossy().into_owned())
         .collect();
     for name in names {
-        let is_ours = name
-            .strip_prefix(DeviceInterface::HOST_PREFIX)
-            .is_some_and(|giid| giid.parse::<u16>().is_ok());
+        let suffix = name.strip_prefix(DeviceInterface::HOST_PREFIX);
+        let is_ours = suffix.is_some_and(|giid| giid.parse::<u16>().is_ok());
         if is_ours && devices.iter().all(|it| it.interface_name != name) {
             Netlink::open()?.delete_device(&name).await?;
         }

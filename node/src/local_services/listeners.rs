@@ -40,9 +40,8 @@ pub(super) fn check_listeners(
             HostServiceType::Ntp => "ntp",
             HostServiceType::Custom => "custom",
         };
-        let ports = tables
-            .entry(table)
-            .or_insert_with(|| listening_ports(table));
+        let ports = tables.entry(table);
+        let ports = ports.or_insert_with(|| listening_ports(table));
         let listener = ListenerStatus {
             is_listening: ports.contains(&port),
             may_follow_role: has_hooks && kind != HostServiceType::Ssh,
@@ -62,9 +61,8 @@ fn listening_ports(table: &str) -> BTreeSet<u16> {
         ["", "6"].map(|family| File::open(format!("/proc/thread-self/net/{table}{family}")));
     let readers = files.into_iter().flatten().map(BufReader::new);
     let lines = readers.flat_map(|it| it.lines().map_while(Result::ok).take(MAX_SOCKETS));
-    lines
-        .filter_map(|line| parse_listening_port(&line, state))
-        .collect()
+    let ports = lines.filter_map(|line| parse_listening_port(&line, state));
+    ports.collect()
 }
 
 /// The port in a line of `proc_net(5)`, if the socket has `state` and is not bound to a loopback address.

@@ -55,23 +55,19 @@ impl Netlink {
 
     /// Creates or repairs `veth`, and returns the device indexes of its Linux end and its data plane end.
     pub(super) async fn ensure_veth(&self, veth: &Veth<'_>) -> Result<[u32; 2]> {
-        if if_nametoindex(veth.linux_device).is_err()
-            || if_nametoindex(veth.data_plane_device).is_err()
-        {
-            self.delete_device(veth.data_plane_device).await?;
-            let pair = LinkVeth::new(veth.linux_device, veth.data_plane_device)
+        let (linux, data_plane) = (veth.linux_device, veth.data_plane_device);
+        if if_nametoindex(linux).is_err() || if_nametoindex(data_plane).is_err() {
+            self.delete_device(data_plane).await?;
+            let pair = LinkVeth::new(linux, data_plane)
                 .address(MacAddr::PUNT_INTERFACE.0.to_vec())
                 .arp(!veth.is_internal);
             let request = self.handle.link().add(pair.build()).execute();
             request.await.context("cannot create the veth pair")?;
-            set_ipv6_sysctl(veth.data_plane_device, "disable_ipv6", "1")?;
-            set_ipv6_sysctl(veth.linux_device, "accept_ra", "0")?;
-            set_ipv6_sysctl(veth.linux_device, "disable_ipv6", "0")?;
+            set_ipv6_sysctl(data_plane, "disable_ipv6", "1")?;
+            set_ipv6_sysctl(linux, "accept_ra", "0")?;
+            set_ipv6_sysctl(linux, "disable_ipv6", "0")?;
         }
-        let ends = [
-            if_nametoindex(veth.linux_device)?,
-            if_nametoindex(veth.data_plane_device)?,
-        ];
+        let ends = [if_nametoindex(linux)?, if_nametoindex(data_plane)?];
         for index in ends {
             let link = LinkUnspec::new_with_index(index).mtu(veth.mtu.into()).up();
             let request = self.handle.link().set(link.build()).execute();

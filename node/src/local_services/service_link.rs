@@ -67,18 +67,15 @@ impl ServiceLink {
     }
 
     pub(super) fn web_addresses(&self) -> Vec<IpAddr> {
-        self.services
-            .web_addresses()
-            .filter_map(|it| self.address_map.to_internal.get(&it).copied())
-            .collect()
+        let internal = |ip: IpAddr| self.address_map.to_internal.get(&ip).copied();
+        self.services.web_addresses().filter_map(internal).collect()
     }
 
     /// Passes a punted packet for a host service to Linux.
     pub(super) fn deliver(&mut self, punted: PuntedFrame) -> Result<(), DropReason> {
         let (_, socket) = self.socket.as_mut().ok_or(DropReason::EgressDown)?;
-        deliver_to_linux(socket, punted, |ip| {
-            self.address_map.to_internal.get(&ip).copied()
-        })
+        let internal = |ip: IpAddr| self.address_map.to_internal.get(&ip).copied();
+        deliver_to_linux(socket, punted, internal)
     }
 
     /// Waits for packets from Linux, and routes those from the port of a service. Cancel safe.

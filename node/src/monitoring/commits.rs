@@ -60,11 +60,10 @@ impl CommitTracker {
         let defers = ctx.identity.peer().is_some_and(|peer| {
             peer.name.as_str() < ctx.identity.node.as_str() && ctx.is_reachable(peer.name.as_str())
         });
-        self.pending
-            .extract_if(.., |it| {
-                !defers || now - it.first_seen_at >= PEER_EVENT_TIMEOUT
-            })
-            .map(|it| (it.unix_ms, EventNote::commit(it.revision, &it.author)))
+        let is_due =
+            |it: &mut UnrecordedCommit| !defers || now - it.first_seen_at >= PEER_EVENT_TIMEOUT;
+        let due = self.pending.extract_if(.., is_due);
+        due.map(|it| (it.unix_ms, EventNote::commit(it.revision, &it.author)))
             .collect()
     }
 }

@@ -8,6 +8,7 @@ use ha::verdict::Check;
 use proto::ops::{BgpNeighbor, ClusterMember};
 use raft_state::ConfirmationState;
 
+use crate::configuration::confirm::alarm_message;
 use crate::process::format::millis;
 use crate::status::NodeView;
 use crate::status::interfaces::answer_interfaces;
@@ -15,7 +16,7 @@ use crate::status::members::answer_members;
 use crate::status::routing::answer_routing;
 use crate::status::tables::table_usage;
 
-/// The memory usage, in percent, at which its alarm is (raised, cleared).
+/// The memory usage, in percent, at which the memory alarm is raised and at which it is cleared.
 const MEMORY_THRESHOLDS: (u8, u8) = (90, 80);
 const CPU_THRESHOLDS: (u8, u8) = (85, 70);
 const TABLE_THRESHOLDS: (u8, u8) = (90, 80);
@@ -42,18 +43,14 @@ pub(super) fn current_conditions(ctx: &NodeView) -> Vec<FaultCondition> {
     found.check_api_sessions();
     if ctx.records.store_stats.get().is_dropping {
         let message = "metric samples are being dropped".to_owned();
-        found.add_node_condition("metrics-dropped", "", message);
+        found.add_for_node("metrics-dropped", "", message);
     }
     let committed = ctx.cluster.control.state();
     if let Some(ConfirmationState::Pending { until_unix_ms }) = committed.confirmation_state() {
         let revision = committed.revision().0.to_string();
         let until = cli::format_date(until_unix_ms);
-        let message = crate::configuration::confirm::alarm_message(
-            &ctx.running_config.get(),
-            &revision,
-            &until,
-        );
-        found.add_router_condition("unconfirmed-commit", &revision, message);
+        let message = alarm_message(&ctx.running_config.get(), &revision, &until);
+        found.add_router_wide("unconfirmed-commit", &revision, message);
     }
     found.conditions
 }
@@ -65,9 +62,8 @@ pub(super) fn is_established(neighbor: &BgpNeighbor) -> bool {
 /// Finds version mismatches and expiring certificates among `members` at `unix_ms`, as (alarm kind, subject, message).
 fn member_conditions(members: &[ClusterMember], unix_ms: u64) -> Vec<(&'static str, &str, String)> {
     let mut found = Vec::new();
-    let nodes = members
-        .iter()
-        .filter(|it| it.kind == "node" && it.standing == "member");
+    let nodes = members.iter().filter(|it| it.kind == "node");
+    let nodes = nodes.filter(|it| it.standing == "member");
     let versions =
         nodes.filter_map(|it| Some((&it.name, it.software.as_ref().filter(|it| !it.is_empty())?)));
     if let [(one, its), (other, theirs)] = versions.collect::<Vec<_>>()[..]
@@ -93,7 +89,7 @@ struct ConditionList<'a> {
 }
 
 impl ConditionList<'_> {
-    fn add_router_condition(
+    fn add_router_wide(
         &mut self,
         kind: &str,
         subject: &str,
@@ -116,23 +112,18 @@ impl ConditionList<'_> {
         let ctx = self.ctx;
         let alone = ctx.web.hub_stats().unreplicated;
         let valid = ctx.valid_config();
-        let is_wanted = valid
-            .router(&ctx.identity.router)
-            .is_some_and(|it| it.api.replication != config::valid::Replication::Off);
+        let router = valid.router(&ctx.identity.router);
+        let is_wanted =
+            router.is_some_and(|it| it.api.replication != config::valid::Replication::Off);
         if alone > 0 && is_wanted && ctx.identity.peer().is_some() {
             let message = "recoverable WebSocket sessions are on this node only".to_owned();
-            self.add_node_condition("api-sessions-unreplicated", "", message);
+            self.add_for_node("api-sessions-unreplicated", "", message);
         }
     }
 
-    fn add_node_condition(
-        &mut self,
-        kind: &str,
-        subject: &str,
-        message: String,
-    ) -> &mut FaultCondition {
+    fn add_for_node(&mut self, kind: &str, subject: &str, message: String) -> &mut FaultCondition {
         let node = self.ctx.identity.node.clone();
-        let condition = self.add_router_condition(kind, subject, message);
+        let condition = self.add_router_wide(kind, subject, message);
         condition.key.node = Some(node);
         condition
     }
@@ -143,10 +134,8 @@ impl ConditionList<'_> {
         let mut failed = self.ctx.health.get().verdict_report.failed.clone();
         failed.retain(|it| it.alarm.is_none());
         // No node is active while a starting node listens for other routers.
-        let now = self.ctx.clock.now();
-        if !self.ctx.roles.is_active()
-            && self.ctx.roles.statuses().iter().any(|it| now < it.ready_at)
-        {
+        let (now, roles) = (self.ctx.clock.now(), &self.ctx.roles);
+        if !roles.is_active() && roles.statuses().iter().any(|it| now < it.ready_at) {
             failed.retain(|it| it.check != Check::Roles);
         }
         // A missing peer is not an alarm on a single-node router.
@@ -158,8 +147,7 @@ impl ConditionList<'_> {
             match self.conditions.iter_mut().find(|it| it.key.kind == kind) {
                 Some(first) => first.message.extend(["; ", &failed.found]),
                 None => {
-                    self.add_router_condition(kind, "", failed.found).next_step =
-                        Some(failed.next_step);
+                    self.add_router_wide(kind, "", failed.found).next_step = Some(failed.next_step);
                 }
             }
         }
@@ -169,15 +157,14 @@ impl ConditionList<'_> {
         let ctx = self.ctx;
         for (status, placement) in ctx.roles.statuses().iter().zip(&ctx.placements) {
             let (group, node) = (status.group.as_str(), &ctx.identity.node);
-            let report = status.last_dual_active;
-            if let Some(report) =
-                report.filter(|it| ctx.clock.now() - it.ended_at < DUAL_ACTIVE_ALARM_HOLD)
+            if let Some(report) = status.last_dual_active
+                && ctx.clock.now() - report.ended_at < DUAL_ACTIVE_ALARM_HOLD
             {
-                let at = cli::format_date(ctx.clock.unix_nanos(report.ended_at) / 1_000_000);
+                let at = cli::format_date(ctx.unix_ms(report.ended_at));
                 let message = format!("{report}; node {node} released {group} {at}");
                 // Each incident has its own alarm, so that one alarm ID never has different messages on the two nodes.
                 let time = format!("{group} on {node} at {}", report.ended_at);
-                self.add_router_condition("dual-active", &time, message);
+                self.add_router_wide("dual-active", &time, message);
             }
             // Skip this if the peer is down, which has its own alarm.
             let is_there = status.peer.is_some() || ctx.identity.peer().is_none();
@@ -186,13 +173,13 @@ impl ConditionList<'_> {
                 if other.bfd.is_none_or(|it| it.state != types::bfd::State::Up) {
                     let message =
                         format!("BFD with {} on {} is not up", other.address, other.device);
-                    self.add_node_condition("other-router-bfd", &other.device, message);
+                    self.add_for_node("other-router-bfd", &other.device, message);
                 }
             }
             let outlook = placement.get().next_action;
             if matches!(outlook, PlacementAction::RateLimited(_)) {
                 let message = format!("{group} has moved too often, and stays on node {node}");
-                self.add_router_condition("role-held", group, message);
+                self.add_router_wide("role-held", group, message);
             }
             if matches!(
                 outlook,
@@ -202,7 +189,7 @@ impl ConditionList<'_> {
                     | PlacementAction::AwaitWindow
             ) {
                 let message = format!("{group} is on node {node}: {outlook}");
-                self.add_router_condition("revert-pending", group, message);
+                self.add_router_wide("revert-pending", group, message);
             }
         }
     }
@@ -217,27 +204,21 @@ impl ConditionList<'_> {
                 "session processing threshold exceeded: {:.0} % on average, busiest {:.0} %, queue delay {waiting:.0} us",
                 load.average, load.busiest
             );
-            self.add_node_condition("session-processing", "", message);
+            self.add_for_node("session-processing", "", message);
         }
         if load.busiest_alarm.raised_for().is_some() {
             let message = format!("one session processor is {:.0} % busy", load.busiest);
-            self.add_node_condition("session-processing-thread", "", message);
+            self.add_for_node("session-processing-thread", "", message);
         }
         for (kind, what, percent, (trigger, clear)) in [
             ("memory", "memory", host.memory_percent, MEMORY_THRESHOLDS),
             ("host-cpu", "cores", host.cpu_percent, CPU_THRESHOLDS),
         ] {
-            let read = percent.map(|percent| {
-                (
-                    percent,
-                    ThresholdLevel::from_percent(percent, trigger, clear),
-                )
-            });
-            if let Some((percent, reading)) =
-                read.filter(|(_, reading)| *reading != ThresholdLevel::Low)
-            {
+            let Some(percent) = percent else { continue };
+            let reading = ThresholdLevel::from_percent(percent, trigger, clear);
+            if reading != ThresholdLevel::Low {
                 let message = format!("{percent:.0} % of the machine's {what} in use");
-                self.add_node_condition(kind, "", message).reading = reading;
+                self.add_for_node(kind, "", message).reading = reading;
             }
         }
     }
@@ -251,8 +232,7 @@ impl ConditionList<'_> {
             if reading != ThresholdLevel::Low {
                 let (name, used, limit) = (&table.name, table.used, table.limit);
                 let message = format!("table {name} is {percent:.0} % full: {used} of {limit}");
-                self.add_router_condition("table-full", name, message)
-                    .reading = reading;
+                self.add_router_wide("table-full", name, message).reading = reading;
             }
         }
     }
@@ -260,7 +240,7 @@ impl ConditionList<'_> {
     fn check_members(&mut self) {
         let members = answer_members(self.ctx).members;
         for (kind, subject, message) in member_conditions(&members, self.ctx.clock.unix_millis()) {
-            self.add_router_condition(kind, subject, message);
+            self.add_router_wide(kind, subject, message);
         }
     }
 
@@ -269,9 +249,9 @@ impl ConditionList<'_> {
         for fault in &report.faults {
             let (kind, message) = (fault.kind.as_str(), fault.message.clone());
             if super::services::ROUTER_WIDE_ALARMS.contains(&kind) {
-                self.add_router_condition(kind, &fault.subject, message);
+                self.add_router_wide(kind, &fault.subject, message);
             } else {
-                self.add_node_condition(kind, &fault.subject, message);
+                self.add_for_node(kind, &fault.subject, message);
             }
         }
     }
@@ -280,10 +260,10 @@ impl ConditionList<'_> {
         for it in answer_interfaces(self.ctx).interfaces {
             if it.admin != "up" {
                 let message = format!("interface {} is administratively down", it.name);
-                self.add_node_condition("interface-disabled", &it.name, message);
+                self.add_for_node("interface-disabled", &it.name, message);
             } else if it.oper != "up" {
                 let message = format!("interface {} is operationally down", it.name);
-                self.add_node_condition("interface-down", &it.name, message);
+                self.add_for_node("interface-down", &it.name, message);
             }
         }
     }
@@ -293,12 +273,12 @@ impl ConditionList<'_> {
         let neighbors = routing.bgp_neighbors.iter();
         for it in neighbors.filter(|it| !is_established(it)) {
             let message = format!("BGP neighbour {} is not established", it.address);
-            self.add_router_condition("bgp-neighbor-down", &it.address, message);
+            self.add_router_wide("bgp-neighbor-down", &it.address, message);
         }
         let daemons = routing.daemons.iter();
         for it in daemons.filter(|it| it.process_id.is_none() && it.failures > 0) {
             let message = format!("{} has exited unexpectedly", it.name);
-            self.add_node_condition("process-exited", &it.name, message);
+            self.add_for_node("process-exited", &it.name, message);
         }
     }
 }

@@ -29,7 +29,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// After the peer has been silent for this long, the alarm conditions that it reported are considered stale.
 const PEER_STALE_AFTER: Duration = Duration::from_secs(10);
 
-/// Starts the journal actor and its replication. `stored` delivers the journal that was read from disk.
+/// Starts the journal actor and its replication. `stored_journal` delivers the journal that was read from disk.
 pub(super) fn start(
     ctx: &MonitoringContext,
     stored_journal: oneshot::Receiver<Journal>,
@@ -127,10 +127,8 @@ impl JournalActor {
                 break;
             }
         }
-        let (view, now) = (
-            JournalView::replay(&self.journal),
-            self.ctx.view.clock.now(),
-        );
+        let view = JournalView::replay(&self.journal);
+        let now = self.ctx.view.clock.now();
         self.evaluator = AlarmEvaluator::new(&self.author.node, &view, now);
         let message = concat!("the node has started, version ", env!("CARGO_PKG_VERSION"));
         self.write(EventNote::new(Topic::System, message).into());
@@ -201,9 +199,8 @@ impl JournalActor {
         let mut conditions = super::conditions::current_conditions(view);
         conditions.extend(self.losses.conditions());
         let streams = view.replicator.stream_statuses();
-        let lag = streams
-            .get(JournalStream::METRIC_LABEL)
-            .map(|it| it.lag(now));
+        let stream = streams.get(JournalStream::METRIC_LABEL);
+        let lag = stream.map(|it| it.lag(now));
         let is_current = lag.unwrap_or_default() + UNREACHABLE_AFTER < PEER_STALE_AFTER;
         let peer = view.identity.peer().filter(|_| is_current);
         let peer = peer.as_ref().map(|it| it.name.as_str());
@@ -264,10 +261,8 @@ impl ReplicationStream for JournalStream {
 
     fn refresh_interval(&self) -> Option<Duration> {
         // The journal is empty until it has been loaded.
-        self.last_seen_journal
-            .entries()
-            .next()
-            .map(|_| REFRESH_INTERVAL)
+        let first = self.last_seen_journal.entries().next();
+        first.map(|_| REFRESH_INTERVAL)
     }
 
     async fn changed(&mut self) -> Result<(), watch::Closed> {

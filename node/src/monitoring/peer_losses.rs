@@ -79,10 +79,8 @@ impl PeerLossState {
         self.incident_end_times
             .retain(|at| now < *at + ALARM_THRESHOLD.1);
         // The counts decrease when a commit removes a path.
-        self.reported_counts = [
-            self.reported_counts[0].min(back),
-            self.reported_counts[1].min(lost),
-        ];
+        let reported = self.reported_counts;
+        self.reported_counts = [reported[0].min(back), reported[1].min(lost)];
         if std::mem::replace(&mut self.last_counts, counts) != counts {
             let first = self.incident_span.map_or(now, |(first, _)| first);
             self.incident_span = (counts != self.reported_counts).then_some((first, now));

@@ -159,11 +159,8 @@ impl MetricRecorder {
             let tier_of = |it: &Series| limits?.tier_of(Metric::find(&it.metric)?, &it.labels);
             let names = readings.iter().map(|it| &it.series);
             let store = archive.store(&site.node);
-            let written = room.and_then(|()| {
-                store.record(&sample, names, &tiers, |it| {
-                    tier_of(it).unwrap_or(Tier::Short)
-                })
-            });
+            let tier = |it: &Series| tier_of(it).unwrap_or(Tier::Short);
+            let written = room.and_then(|()| store.record(&sample, names, &tiers, tier));
             (written, archive.delete_expired_samples(end, &tiers))
         };
         let began = view.clock.now();

@@ -185,9 +185,8 @@ impl ServiceMonitor {
                 *until = now + PEER_FAULT_HOLD_TIME;
             }
             if now + PEER_FAULT_HOLD_TIME < *until + LAST_PEER_REPORT_WINDOW {
-                let reported = peer
-                    .service_faults()
-                    .filter(|it| it.kind == NO_RESOLVER_FAULT);
+                let reported = peer.service_faults();
+                let reported = reported.filter(|it| it.kind == NO_RESOLVER_FAULT);
                 *faults = reported.cloned().collect();
             }
         }
@@ -203,24 +202,12 @@ impl ServiceMonitor {
         if answered.unwrap_or(peer.is_some_and(|it| it.active.is_some())) {
             self.dns_served_at = Some(now);
         }
-        let is_long = self
-            .dns_served_at
-            .is_some_and(|it| now.saturating_since(it) >= LONG_DNS_OUTAGE);
-        if answered == Some(false)
-            && is_long
-            && self
-                .report
-                .faults
-                .iter()
-                .all(|it| it.kind != NO_RESOLVER_FAULT)
-        {
-            let message = "no DNS resolver has answered since this node became active";
-            self.add_fault(
-                FaultImpact::Shared,
-                NO_RESOLVER_FAULT,
-                "DNS",
-                message.to_owned(),
-            );
+        let outage = self.dns_served_at.map(|it| now.saturating_since(it));
+        let mut faults = self.report.faults.iter();
+        let is_new = faults.all(|it| it.kind != NO_RESOLVER_FAULT);
+        if answered == Some(false) && outage >= Some(LONG_DNS_OUTAGE) && is_new {
+            let message = "no DNS resolver has answered since this node became active".to_owned();
+            self.add_fault(FaultImpact::Shared, NO_RESOLVER_FAULT, "DNS", message);
         }
     }
 
@@ -270,10 +257,8 @@ impl ServiceMonitor {
         } else {
             FaultImpact::Warning
         };
-        for hop in next_hops
-            .dead_gateways
-            .intersection(&next_hops.probed_gateways)
-        {
+        let dead = &next_hops.dead_gateways;
+        for hop in dead.intersection(&next_hops.probed_gateways) {
             let (gateway, interface) = (hop.neighbor, self.view.interface_name(hop.interface));
             let subject = format!("{gateway} on {}", hop.interface);
             let message = format!("gateway {gateway} fails its probes on {interface}");

@@ -23,9 +23,8 @@ type ObservedState = (Topic, String, String);
 
 impl StateTracker {
     pub(super) fn poll_changes(&mut self, ctx: &NodeView) -> Vec<EntryPayload> {
-        let of_pair = ha_states(ctx)
-            .into_iter()
-            .map(|(seen, change)| (seen, Some(change)));
+        let of_pair = ha_states(ctx).into_iter();
+        let of_pair = of_pair.map(|(seen, change)| (seen, Some(change)));
         let others = routing_states(ctx).into_iter().map(|seen| (seen, None));
         let (before, mut events) = (std::mem::take(&mut self.0), Vec::new());
         for ((topic, object, state), change) in others.chain(of_pair) {

@@ -47,10 +47,8 @@ impl ReplicationStream for LeaseStream {
         let Some(update) = self.leases.next_update().await else {
             return ExchangeOutcome::Failed;
         };
-        let reply = self
-            .peer
-            .call(Request::Leases(update), LEASE_UPDATE_TIMEOUT)
-            .await;
+        let request = Request::Leases(update);
+        let reply = self.peer.call(request, LEASE_UPDATE_TIMEOUT).await;
         let answer: Option<dhcp::Acknowledgement> = reply.ok().flatten();
         match (answer.is_some(), self.leases.finish_exchange(answer).await) {
             (false, _) => ExchangeOutcome::Failed,

@@ -72,7 +72,7 @@ enum PeerReachability {
     /// There is no peer: the router has a single node.
     Absent,
     Unreachable,
-    /// The peer is reachable, with its incarnation in the state group, which changes when it restarts.
+    /// The peer is reachable, with its incarnation: a number that changes whenever it restarts.
     Reachable(Option<Incarnation>),
 }
 
@@ -167,7 +167,6 @@ struct StreamDriver<S> {
     replicator: Replicator,
     shutdown: Shutdown,
     status: StreamStatus,
-    /// When the stream's next exchange with the peer is due.
     next_exchange_at: Option<Instant>,
     /// The earliest time of the next exchange, after the minimum interval or the retry delay.
     not_before: Instant,

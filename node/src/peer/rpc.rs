@@ -42,7 +42,7 @@ pub(crate) enum Request {
     /// Deletes the listed sessions that the peer owns. Reply: the number deleted, and the IDs of which it holds a
     /// replica.
     DeleteSessions(Vec<types::SessionId>),
-    /// Fetches the peer's index of address sets, and announces the digest of the sender's. Reply: `Index`.
+    /// Fetches the peer's index of address sets, and announces the digest of the sender's. Reply: `CopyIndex`.
     AddressSetIndex(u64),
     /// Fetches a chunk of the address set with `checksum`, starting at range number `first`. Reply: `Option<Bytes>`.
     AddressSetRanges { checksum: u64, first: usize },
@@ -80,8 +80,8 @@ pub(crate) fn is_reachable(cluster: &Cluster, name: &str) -> bool {
     let status = cluster.control.status();
     let mut members = status.members.iter();
     let found = members.find(|member| member.name.as_str() == name);
-    let heard_ago = found.and_then(|member| member.last_seen_ago);
-    heard_ago.is_some_and(|ago| ago < UNREACHABLE_AFTER)
+    let last_seen_ago = found.and_then(|member| member.last_seen_ago);
+    last_seen_ago.is_some_and(|ago| ago < UNREACHABLE_AFTER)
 }
 
 #[derive(Clone)]

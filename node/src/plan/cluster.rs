@@ -97,11 +97,10 @@ fn raft_timing(bootstrap: &Bootstrap) -> Timing {
 
 fn raft_limits(bootstrap: &Bootstrap) -> Limits {
     let own = Limits::default();
+    let queue = bootstrap.replication_queue;
+    let queue = queue.and_then(|it| usize::try_from(it).ok());
     Limits {
-        max_pending_changes: bootstrap
-            .replication_queue
-            .and_then(|queue| usize::try_from(queue).ok())
-            .unwrap_or(own.max_pending_changes),
+        max_pending_changes: queue.unwrap_or(own.max_pending_changes),
         ..own
     }
 }

@@ -144,16 +144,14 @@ impl<'a> FirewallCompiler<'a> {
         match value {
             Addresses::Prefix(prefix) => single_range_set(prefix_ranges(*prefix)),
             Addresses::Range(first, last) => single_range_set(address_ranges(*first, *last)),
-            Addresses::Set(name) => self
-                .address_sets
-                .get(name)
-                .cloned()
-                .unwrap_or_else(|| single_range_set([])),
+            Addresses::Set(name) => match self.address_sets.get(name) {
+                Some(parts) => parts.clone(),
+                None => single_range_set([]),
+            },
             Addresses::Subnets(name) => {
                 let named = self.router.all_interfaces().filter(|it| it.name == *name);
-                let subnets = named
-                    .flat_map(|it| &it.addresses)
-                    .filter_map(|it| it.interface.subnet());
+                let addresses = named.flat_map(|it| &it.addresses);
+                let subnets = addresses.filter_map(|it| it.interface.subnet());
                 single_range_set(subnets.flat_map(prefix_ranges))
             }
             Addresses::Router => vec![Arc::clone(&self.router_addresses)],
@@ -216,9 +214,8 @@ fn single_range_set(ranges: impl IntoIterator<Item = Range>) -> Vec<Arc<RangeSet
 }
 
 fn union_of_sets(sets: impl IntoIterator<Item = Arc<RangeSet>>) -> RangeSet {
-    sets.into_iter()
-        .flat_map(|it| it.ranges().to_vec())
-        .collect()
+    let ranges = sets.into_iter().flat_map(|it| it.ranges().to_vec());
+    ranges.collect()
 }
 
 fn protocol_ranges(protocol: IpProtocol) -> Vec<Arc<RangeSet>> {

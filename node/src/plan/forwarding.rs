@@ -13,7 +13,7 @@ use types::{GroupId, InterfaceAddress, NodeId};
 
 use super::firewall::FetchedAddresses;
 use super::redundancy::GroupAssignment;
-use super::{peers, policy, routes};
+use super::{is_link_local, peers, policy, routes};
 
 /// The maximum number of session processors when their count is set to `automatic`.
 const MAX_AUTOMATIC_WORKERS: usize = 16;
@@ -128,21 +128,16 @@ pub(super) fn interfaces_with_link_local(
     grouping: &GroupAssignment,
 ) -> Vec<InterfacePlan> {
     let mut all: Vec<_> = interface_plans(node, grouping).collect();
-    let advertising: Vec<_> = super::all_network_interfaces(node)
+    let advertising: Vec<_> = super::network_interfaces(node)
         .filter(|it| it.router_advertisement.is_some())
         .map(|it| it.giid)
         .collect();
-    for interface in all
-        .iter_mut()
-        .filter(|it| router.protocols.is_some() || advertising.contains(&it.giid))
-    {
-        let addresses = interface.addresses.iter();
-        let mut v6 = addresses.filter_map(|address| match address.ip {
-            IpAddr::V4(_) => None,
-            IpAddr::V6(ip) => Some(ip),
-        });
-        let lacks_one = !v6.clone().any(|ip| ip.is_unicast_link_local());
-        if let Some(first) = v6.next().filter(|_| lacks_one) {
+    let needs_one = |giid| router.protocols.is_some() || advertising.contains(&giid);
+    for interface in all.iter_mut().filter(|it| needs_one(it.giid)) {
+        let mut ips = interface.addresses.iter().map(|it| it.ip);
+        if !ips.clone().any(is_link_local)
+            && let Some(IpAddr::V6(first)) = ips.find(IpAddr::is_ipv6)
+        {
             let ip = Ipv6Addr::from_bits(0xfe80 << 112 | first.to_bits() & u128::from(u64::MAX));
             interface.addresses.push(link_local_address(ip));
         }
@@ -183,13 +178,8 @@ fn interface_addresses(
 ) -> Vec<InterfaceAddress> {
     let configured = network.addresses.iter().map(|address| address.interface);
     let mut addresses: Vec<_> = configured.collect();
-    let (mut has_v6, mut has_link_local) = (false, false);
-    for address in &addresses {
-        if let IpAddr::V6(ip) = address.ip {
-            has_v6 = true;
-            has_link_local |= ip.is_unicast_link_local();
-        }
-    }
+    let has_v6 = addresses.iter().any(|it| it.ip.is_ipv6());
+    let has_link_local = addresses.iter().any(|it| is_link_local(it.ip));
     if let Some(vrrp) = device.vrrp.filter(|_| has_v6 && !has_link_local) {
         addresses.push(link_local_address(vrrp::virtual_link_local(vrrp.vrid)));
     }

@@ -36,7 +36,7 @@ impl HostServices {
             by_address: BTreeMap::new(),
             mtu: u16::MAX,
         };
-        for network in super::all_network_interfaces(node) {
+        for network in super::network_interfaces(node) {
             let Some(interface) = topology.by_giid(network.giid) else {
                 continue;
             };
@@ -54,9 +54,7 @@ impl HostServices {
                 let addresses =
                     addresses.filter(|it| entry.address.is_none_or(|only| only == it.ip));
                 let ips = addresses.flat_map(|it| [Some(it.ip), it.utility]).flatten();
-                for ip in
-                    ips.filter(|ip| !matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local()))
-                {
+                for ip in ips.filter(|ip| !super::is_link_local(*ip)) {
                     all.by_address.entry(ip).or_default().push(service.clone());
                 }
             }
@@ -69,10 +67,9 @@ impl HostServices {
     }
 
     pub(crate) fn web_addresses(&self) -> impl Iterator<Item = IpAddr> {
-        self.addresses().filter(|ip| {
-            self.services_on(*ip)
-                .any(|it| it.kind == HostServiceType::Web)
-        })
+        let is_web = |it: &CompiledHostService| it.kind == HostServiceType::Web;
+        self.addresses()
+            .filter(move |ip| self.services_on(*ip).any(is_web))
     }
 
     /// The type, protocol and port of each host service transport that has exactly one port, once for each address.
@@ -97,10 +94,8 @@ impl HostServices {
     pub(crate) fn punt_verdict(&self, candidate: &PuntCandidate<'_>) -> PuntVerdict {
         let (flow, port) = (flow_of(candidate.ip), candidate.ports.map(|(_, dst)| dst));
         let mut verdict = PuntVerdict::Ignore;
-        let services = self.services_on(flow.dst.ip);
-        for service in
-            services.filter(|it| candidate.is_local && it.matches_port(flow.protocol, port))
-        {
+        let services = self.services_on(flow.dst.ip).filter(|_| candidate.is_local);
+        for service in services.filter(|it| it.matches_port(flow.protocol, port)) {
             if service.interface != candidate.interface.giid {
                 if verdict == PuntVerdict::Ignore {
                     verdict = PuntVerdict::Deny;
@@ -131,8 +126,8 @@ impl HostServices {
 
 impl CompiledHostService {
     fn matches_port(&self, protocol: Protocol, port: Option<u16>) -> bool {
-        self.transports
-            .iter()
+        let mut transports = self.transports.iter();
+        transports
             .any(|it| it.protocol == protocol && port.is_none_or(|port| it.ports.contains(&port)))
     }
 }
@@ -147,10 +142,6 @@ pub(crate) fn service_transports(service: &HostService, web_port: u16) -> Vec<Tr
         HostServiceType::Web => vec![one(Protocol::TCP, web_port)],
         HostServiceType::Dns => vec![one(Protocol::UDP, 53), one(Protocol::TCP, 53)],
         HostServiceType::Ntp => vec![one(Protocol::UDP, 123)],
-        HostServiceType::Custom => service
-            .transports
-            .iter()
-            .flat_map(policy::compile_transports)
-            .collect(),
+        HostServiceType::Custom => policy::compile_transports(&service.transports),
     }
 }

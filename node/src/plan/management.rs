@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 
 use config::valid;
-use config::valid::{Api, Authority, Graph, OtlpProtocol, Router};
+use config::valid::{Api, Authority, Graph, OtlpCompression, OtlpProtocol, Router};
 use ops::web::WebSettings;
 use proto::ops::{Report, ReportGraph};
 use recovery::{BufferLimits, HubConfig, Limits, ReplicationMode};
 use telemetry::{Endpoint, ExportOptions, Signal};
 
-/// The HTTPS API settings of `node`, including the endpoint of its `peer`; `None` if `node` has no api-address.
+/// The HTTPS API settings of `node`, including the endpoint of its peer; `None` if `node` has no api-address.
 pub(crate) fn api_settings(
     router: &Router,
     node: &str,
@@ -18,9 +18,7 @@ pub(crate) fn api_settings(
     let api = &router.api;
     let address = |node: &str| Some(SocketAddr::new(router.node(node)?.api_address?, api.port));
     let listen = address(node)?;
-    let addresses = [Some(listen), peer_name.as_deref().and_then(address)]
-        .into_iter()
-        .flatten();
+    let addresses = std::iter::once(listen).chain(peer_name.as_deref().and_then(address));
     // Browsers omit the default port from the origin.
     let hosts: Vec<_> = addresses
         .filter(|it| !it.ip().is_unspecified())
@@ -81,9 +79,7 @@ pub(crate) fn collector_options(collector: &valid::Collector, signal: Signal) ->
         },
         endpoint: Some(Endpoint::Base(collector.endpoint.clone())),
         is_grpc: collector.protocol.map(|it| it == OtlpProtocol::Grpc),
-        gzip: collector
-            .compression
-            .map(|it| it == valid::OtlpCompression::Gzip),
+        gzip: collector.compression.map(|it| it == OtlpCompression::Gzip),
         timeout: collector.timeout,
         ca_file: collector.ca_file.clone(),
         certificate_file: collector.certificate_file.clone(),

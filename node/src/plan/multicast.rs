@@ -15,20 +15,18 @@ use super::policy;
 
 pub(crate) fn compile(authority: &Authority, router: &Router, topology: &Topology) -> Plan {
     let memberships = router.membership_interfaces.iter();
+    let links =
+        memberships.filter_map(|it| Some(membership_link_plan(it, topology.by_giid(it.giid)?)));
+    let interfaces = topology.interfaces.iter();
+    let tenants = interfaces.filter_map(|it| Some((it.plan.giid, it.plan.tenant.clone()?)));
     let mut plan = Plan {
-        links: memberships
-            .filter_map(|it| Some(membership_link_plan(it, topology.by_giid(it.giid)?)))
-            .collect(),
+        links: links.collect(),
         pim: pim_settings(router).map(|pim| PimPlan {
             interfaces: pim.interfaces.iter().map(|it| it.giid).collect(),
             ssm_ranges: pim.ssm_ranges.clone(),
             restart_time: pim.restart_time,
         }),
-        interface_tenants: topology
-            .interfaces
-            .iter()
-            .filter_map(|it| Some((it.plan.giid, it.plan.tenant.clone()?)))
-            .collect(),
+        interface_tenants: tenants.collect(),
         policy: Arc::clone(&topology.plan.policy),
         ..Plan::default()
     };
@@ -48,7 +46,6 @@ pub(super) fn is_enabled(router: &Router, interface: Giid) -> bool {
             .is_some_and(|pim| pim.interfaces.iter().any(|it| it.giid == interface))
 }
 
-/// The router's PIM settings.
 pub(crate) fn pim_settings(router: &Router) -> Option<&Pim> {
     router.protocols.as_ref()?.pim.as_ref()
 }
@@ -59,15 +56,12 @@ fn multicast_service(from: &valid::Service) -> Service {
         valid::Scope::Public => Scope::Public,
     };
     let access = |rules: &[AccessPolicy]| {
-        Access::new(
-            rules.iter().map(policy::compile_access_rule).collect(),
-            scope,
-        )
+        let rules = rules.iter().map(policy::compile_access_rule);
+        Access::new(rules.collect(), scope)
     };
-    let transports = from.transports.iter().flat_map(policy::compile_transports);
     Service {
         name: from.name.clone(),
-        transports: transports.collect(),
+        transports: policy::compile_transports(&from.transports),
         senders: access(&from.multicast_senders),
         receivers: access(&from.access),
     }

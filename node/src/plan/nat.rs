@@ -40,19 +40,15 @@ pub(super) fn compile(
         entry.pools.extend(entry.default_pool.clone());
         let addresses = interface.addresses.iter();
         entry.gateways = addresses.filter_map(|it| it.gateway).collect();
-        let routers = gateways
-            .iter()
-            .filter(|(_, giid, _)| *giid == interface.giid);
+        let routers = gateways.iter().filter(|it| it.1 == interface.giid);
         // A router on an inner interface does not lead to the Internet.
         let upstream = routers
             .clone()
             .filter(|(length, ..)| *length == 0 || interface.source_nat);
         entry.gateways.extend(upstream.map(|(.., ip)| ip));
         let is_router = |ip| entry.gateways.contains(&ip) || routers.clone().any(|it| it.2 == ip);
-        let on_link = public
-            .iter()
-            .copied()
-            .filter(|it| is_on_link(interface, *it) && !is_router(it.addr()));
+        let prefixes = public.iter().copied();
+        let on_link = prefixes.filter(|it| is_on_link(interface, *it) && !is_router(it.addr()));
         let pooled = entry.pools.iter().flat_map(|it| &it.0).map(|it| it.prefix);
         let mapped = mappings
             .iter()
@@ -127,19 +123,14 @@ pub(super) fn set_announced_addresses(interfaces: &mut [InterfacePlan], rules: &
         let rules = rules.interface(interface.giid);
         let proxied = rules.into_iter().flat_map(|it| &it.proxied_prefixes);
         let is_extra = |ip: &IpAddr| interface.addresses.iter().all(|it| it.ip != *ip);
-        interface.nat_addresses = proxied
-            .copied()
-            .flat_map(addresses_of)
-            .filter(is_extra)
-            .take(MAX_ANNOUNCED_ADDRESSES)
-            .collect();
+        let extra = proxied.copied().flat_map(addresses_of).filter(is_extra);
+        interface.nat_addresses = extra.take(MAX_ANNOUNCED_ADDRESSES).collect();
     }
 }
 
 /// The addresses of the router's dynamic NAT pools, which need port blocks.
 pub(crate) fn dynamic_addresses(router: &Router) -> impl Iterator<Item = IpAddr> {
     let entries = router.nat_pools.iter().flat_map(|it| &it.entries);
-    entries
-        .filter(|it| it.kind == PoolType::Dynamic)
-        .flat_map(|it| addresses_of(it.prefix))
+    let dynamic = entries.filter(|it| it.kind == PoolType::Dynamic);
+    dynamic.flat_map(|it| addresses_of(it.prefix))
 }

@@ -7,7 +7,7 @@ use vrrp::{BfdPlan, NeighborPlan};
 
 use super::other_node;
 use super::redundancy::{DevicesInService, member_devices, vrrp_device_of};
-use crate::probe::{OnLinkSource, find_on_link_source};
+use crate::probe::find_on_link_source;
 
 /// The probe plans of `node` for `group`: its tracked neighbours and, with BFD, the peer node.
 pub(crate) fn compile(
@@ -32,11 +32,9 @@ pub(crate) fn compile(
             ..basic_probe(next, node, found)?
         })
     });
-    let there = other_node(router, node).filter(|_| group.bfd.is_some());
-    let there = there
-        .into_iter()
-        .flat_map(|there| member_devices(group, there));
-    let there = there.filter_map(|device| {
+    let peer = other_node(router, node).filter(|_| group.bfd.is_some());
+    let devices = peer.into_iter().flat_map(|it| member_devices(group, it));
+    let there = devices.filter_map(|device| {
         Some(NeighborPlan {
             is_other_router: true,
             bfd: group.bfd.map(bfd_plan),
@@ -48,27 +46,24 @@ pub(crate) fn compile(
 
 /// A plan that probes `address` only by ARP or Neighbor Discovery, with weight 0; `None` if it is not on-link.
 fn basic_probe(address: IpAddr, node: &Node, found: &DevicesInService) -> Option<NeighborPlan> {
-    let OnLinkSource {
-        device,
-        vlan,
-        source,
-    } = find_on_link_source(address, node)?;
+    let link = find_on_link_source(address, node)?;
+    let (resolved, vlan) = (device_by_name(&link.device, node, found), link.vlan);
     Some(NeighborPlan {
         address,
         gateway: None,
         tcp_port: None,
         http_path: None,
-        resolved_device: device_by_name(&device, node, found).map(|it| vrrp::Device { vlan, ..it }),
-        device,
-        source,
+        resolved_device: resolved.map(|it| vrrp::Device { vlan, ..it }),
+        device: link.device,
+        source: link.source,
         weight: 0,
         is_other_router: false,
         bfd: None,
     })
 }
 
-/// The lowest utility address on the election VLAN, so that both nodes choose the same address family regardless of
-/// configuration order.
+/// The lowest utility address (a node's own, unshared address) on the VLAN that carries VRRP, so that both nodes choose
+/// the same address family regardless of configuration order.
 fn lowest_utility_address(device: &DeviceInterface) -> Option<IpAddr> {
     let addresses = device.advertising_interface()?.addresses.iter();
     addresses.filter_map(|it| it.interface.utility).min()

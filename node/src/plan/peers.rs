@@ -11,11 +11,8 @@ use wire::svr::payload::Secret;
 
 /// Compiles the SVR plan of `node`: its peer paths, session recovery mode and payload secrets.
 pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> svr::Plan {
-    let securities: Vec<_> = authority
-        .security_policies
-        .iter()
-        .map(security_policy)
-        .collect();
+    let policies = authority.security_policies.iter();
+    let securities: Vec<_> = policies.map(security_policy).collect();
     let adjacencies = router.adjacencies.iter();
     let adjacencies = adjacencies.filter(|it| it.via.node == node.name);
     let path = |from: &Adjacency| {
@@ -70,23 +67,18 @@ pub(super) fn path_preference(
 
 /// The payload encryption secrets of the security `policy`. An undefined policy has none, which blocks its services.
 fn payload_secrets(authority: &Authority, policy: &Name) -> Arc<[Secret]> {
-    let named = authority
-        .security_policies
-        .iter()
-        .filter(|it| it.name == *policy);
-    named
-        .flat_map(|it| &it.keys)
-        .map(|(_, secret)| Secret::new(&secret.0))
-        .collect()
+    let policies = authority.security_policies.iter();
+    let named = policies.filter(|it| it.name == *policy);
+    let keys = named.flat_map(|it| &it.keys);
+    keys.map(|(_, secret)| Secret::new(&secret.0)).collect()
 }
 
 fn security_policy(from: &Security) -> Arc<svr::SecurityPolicy> {
     let keys = from.keys.iter();
+    let keys = keys.map(|(id, secret)| (*id, MetadataKey::derive(&secret.0)));
     Arc::new(svr::SecurityPolicy {
         name: from.name.clone(),
-        keys: keys
-            .map(|(id, secret)| (*id, MetadataKey::derive(&secret.0)))
-            .collect(),
+        keys: keys.collect(),
         is_time_based: from.is_time_based,
         encrypts_attributes: from.encrypt,
     })

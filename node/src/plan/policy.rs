@@ -23,27 +23,20 @@ pub(crate) fn compile(
     let services: Vec<_> = services.map(|it| compile_service(it, &resolver)).collect();
     let tenants = authority.tenants.iter().map(|it| compile_tenant(it, node));
     let nat = super::nat::compile(&resolver, router, &services);
-    session::Policy::new(to::PolicyInput {
+    let (types, rules) = (&authority.session_types, &authority.firewall.rules);
+    let policy = session::Policy::new(to::PolicyInput {
         services,
         tenants: tenants.collect(),
-        session_types: with_dns_session_type(
-            session_types(&authority.session_types),
-            router.dns_timeout,
-        ),
-        default_timeouts: default_timeouts(&authority.session_types),
-    })
-    .with_nat(nat)
-    .with_firewall(
-        FirewallCompiler::new(&authority.firewall, router, fetched)
-            .compile_rules(&authority.firewall.rules),
-    )
+        session_types: with_dns_session_type(session_types(types), router.dns_timeout),
+        default_timeouts: default_timeouts(types),
+    });
+    let firewall = FirewallCompiler::new(&authority.firewall, router, fetched).compile_rules(rules);
+    policy.with_nat(nat).with_firewall(firewall)
 }
 
 fn compile_tenant(from: &Tenant, node: &Node) -> to::TenantInput {
-    let members = from
-        .members
-        .iter()
-        .flat_map(|it| expand_tenant_member(it, node));
+    let members = from.members.iter();
+    let members = members.flat_map(|it| expand_tenant_member(it, node));
     to::TenantInput {
         name: from.name.clone(),
         members: members.collect(),
@@ -52,7 +45,7 @@ fn compile_tenant(from: &Tenant, node: &Node) -> to::TenantInput {
 
 /// Expands a tenant member's neighborhood into one entry for each interface in it and each prefix.
 fn expand_tenant_member(from: &TenantMember, node: &Node) -> Vec<to::MemberInput> {
-    super::all_network_interfaces(node)
+    super::network_interfaces(node)
         .filter(|interface| interface.neighborhoods.contains(&from.neighborhood))
         .flat_map(|interface| {
             from.prefixes.iter().map(|prefix| to::MemberInput {
@@ -71,11 +64,7 @@ fn compile_service(from: &Service, resolver: &ServiceResolver<'_>) -> to::Servic
             Scope::Public => to::Scope::Public,
         },
         prefixes: resolver.destination_prefixes(from),
-        transports: from
-            .transports
-            .iter()
-            .flat_map(compile_transports)
-            .collect(),
+        transports: compile_transports(&from.transports),
         access: from.access.iter().map(compile_access_rule).collect(),
         source_nat: matches!(from.source_nat, SourceNat::NetworkInterface),
         route: resolver.compile_route(from),
@@ -95,8 +84,12 @@ pub(crate) fn compile_access_rule(from: &AccessPolicy) -> to::AccessRule {
     }
 }
 
-/// Splits a configured transport into one policy entry per port range.
-pub(crate) fn compile_transports(from: &Transport) -> Vec<to::Transport> {
+/// Compiles configured transports into one policy entry per protocol and port range.
+pub(crate) fn compile_transports(from: &[Transport]) -> Vec<to::Transport> {
+    from.iter().flat_map(split_by_port_range).collect()
+}
+
+fn split_by_port_range(from: &Transport) -> Vec<to::Transport> {
     let protocol = match from.protocol {
         TransportProtocol::Tcp => Protocol::TCP,
         TransportProtocol::Udp => Protocol::UDP,
@@ -106,28 +99,20 @@ pub(crate) fn compile_transports(from: &Transport) -> Vec<to::Transport> {
     if from.ports.is_empty() {
         return vec![to::Transport::all_ports(protocol)];
     }
-    from.ports
-        .iter()
-        .map(|range| to::Transport {
-            protocol,
-            ports: range.first..=range.last,
-        })
-        .collect()
+    let transports = from.ports.iter().map(|range| to::Transport {
+        protocol,
+        ports: range.first..=range.last,
+    });
+    transports.collect()
 }
 
 fn session_types(from: &SessionTypes) -> Vec<to::SessionTypeInput> {
-    from.overrides
-        .iter()
-        .map(|kind| to::SessionTypeInput {
-            name: kind.name.clone(),
-            transports: kind
-                .transports
-                .iter()
-                .flat_map(compile_transports)
-                .collect(),
-            timeouts: compile_timeouts(kind.timeouts),
-        })
-        .collect()
+    let types = from.overrides.iter().map(|kind| to::SessionTypeInput {
+        name: kind.name.clone(),
+        transports: compile_transports(&kind.transports),
+        timeouts: compile_timeouts(kind.timeouts),
+    });
+    types.collect()
 }
 
 /// Adds a session type for DNS with the router's `dns-timeout`, unless a configured session-type covers DNS.
@@ -168,7 +153,7 @@ fn compile_timeouts(from: Timeouts) -> to::Timeouts {
     }
 }
 
-/// Converts to milliseconds, saturating at `u32::MAX` (about seven weeks).
+/// Converts a duration to milliseconds, saturating at `u32::MAX` (about seven weeks).
 fn saturating_millis(from: Duration) -> u32 {
     u32::try_from(from.as_millis()).unwrap_or(u32::MAX)
 }

@@ -85,7 +85,6 @@ impl GroupAssignment {
     }
 }
 
-/// The redundancy groups of a router.
 pub(crate) fn groups_with_ids(
     router: &Router,
 ) -> impl Iterator<Item = (GroupId, &RedundancyGroup)> {
@@ -219,8 +218,7 @@ pub(crate) fn fabric_plan(
     heartbeat_key: &PairKey,
     incarnation: u32,
 ) -> FabricPlan {
-    let links = bootstrap.ha_links.iter();
-    let links = links.map(|link| FabricLink {
+    let links = bootstrap.ha_links.iter().map(|link| FabricLink {
         local: link.local,
         remote: link.remote,
         device: link.device.clone(),
@@ -242,13 +240,11 @@ fn heartbeat_links(bootstrap: &Bootstrap, group: GroupId) -> Vec<LinkPlan> {
         index => u16::from(index) + 1,
     };
     let of_group = |end: SocketAddr| SocketAddr::new(end.ip(), end.port().saturating_add(above));
-    let links = bootstrap.ha_links.iter();
-    links
-        .map(|link| LinkPlan {
-            name: link.name.clone(),
-            local: of_group(link.local),
-            remote: of_group(link.remote),
-            device: link.device.clone(),
-        })
-        .collect()
+    let plans = bootstrap.ha_links.iter().map(|link| LinkPlan {
+        name: link.name.clone(),
+        local: of_group(link.local),
+        remote: of_group(link.remote),
+        device: link.device.clone(),
+    });
+    plans.collect()
 }

@@ -13,7 +13,7 @@ use wire::build::{PrefixInformation, RouterAdvertisement};
 use wire::ndp::HostAddresses;
 
 pub(crate) fn compile(node: &Node, topology: &Topology) -> BTreeMap<Giid, AdvertiserPlan> {
-    super::all_network_interfaces(node)
+    super::network_interfaces(node)
         .filter_map(|it| Some((it.giid, advertiser_plan(it, topology.by_giid(it.giid)?)?)))
         .collect()
 }
@@ -28,11 +28,8 @@ fn advertiser_plan(network: &NetworkInterface, interface: &Interface) -> Option<
     let (link_local, global): (Vec<_>, Vec<_>) =
         addresses.partition(|it| it.addr().is_unicast_link_local());
     let ip = link_local.first()?.addr();
-    let subnets: BTreeSet<_> = global
-        .iter()
-        .filter(|it| it.prefix_len() < 128)
-        .map(Ipv6Net::trunc)
-        .collect();
+    let subnets = global.iter().filter(|it| it.prefix_len() < 128);
+    let subnets: BTreeSet<_> = subnets.map(Ipv6Net::trunc).collect();
     let prefixes = subnets.iter().map(|it| PrefixInformation {
         network: it.network(),
         length: it.prefix_len(),

@@ -1,7 +1,6 @@
 //! Compiles a node's connected and static routes, and its routing protocol settings.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use config::valid::{
     NetworkInterface, Node, NodeInterface, Protocols, Router, RoutingPlacement, StaticRoute,
@@ -29,7 +28,7 @@ pub(crate) struct RoutingIntent {
     pub(crate) fixed_routes: Vec<routing::StaticRoute>,
     /// Recursive and tracked static routes, each with whether its gateway is tracked.
     pub(crate) dependent_routes: Vec<(DependentRoute, bool)>,
-    /// The FIB computed from the connected routes and the `fixed` static routes.
+    /// The FIB computed from the connected routes and `fixed_routes`.
     pub(crate) configured_routes: ComputedRoutes,
 }
 
@@ -39,35 +38,27 @@ impl RoutingIntent {
         let interfaces = super::forwarding::interfaces_with_link_local(router, node, &grouping);
         let placement = router.protocols.as_ref().map(|it| it.placement);
         let statics = router.static_routes.iter();
-        let fixed_routes = statics
-            .clone()
-            .filter(|route| dependent_route(route).is_none());
-        let fixed_routes: Vec<_> = fixed_routes
-            .filter_map(|route| static_route(route, &node.name))
+        let fixed = statics.clone().filter(|it| dependent_route(it).is_none());
+        let fixed_routes: Vec<_> = fixed
+            .filter_map(|it| static_route(it, &node.name))
             .collect();
-        let others = super::other_node(router, node)
-            .into_iter()
-            .flat_map(connected_interfaces);
+        let dependent = statics.filter_map(|it| Some((dependent_route(it)?, it.is_tracked)));
+        let peer = super::other_node(router, node);
+        let others = peer.into_iter().flat_map(connected_interfaces);
         let connected = connected_interfaces(node);
         let is_foreign = |giid: &Giid| connected.iter().all(|ours| ours.interface != *giid);
         let peer_only_interfaces = others.map(|it| it.interface).filter(is_foreign).collect();
+        let punt_of = |it: &InterfacePlan| Some(punt_interface(it, placement?));
+        let names = interfaces.iter().map(|it| (it.giid, it.name.clone()));
         Self {
             protocols: router.protocols.clone(),
-            punt_interfaces: interfaces
-                .iter()
-                .filter_map(|it| Some(punt_interface(it, placement?)))
-                .collect(),
-            interface_names: interfaces
-                .iter()
-                .map(|it| (it.giid, it.name.clone()))
-                .collect(),
+            punt_interfaces: interfaces.iter().filter_map(punt_of).collect(),
+            interface_names: names.collect(),
             configured_routes: routing::compute(&connected, &fixed_routes),
             connected,
             peer_only_interfaces,
             fixed_routes,
-            dependent_routes: statics
-                .filter_map(|it| Some((dependent_route(it)?, it.is_tracked)))
-                .collect(),
+            dependent_routes: dependent.collect(),
         }
     }
 }
@@ -80,7 +71,7 @@ fn connected_interfaces(node: &Node) -> Vec<ConnectedInterface> {
             subnets: addresses.filter_map(|it| it.interface.subnet()).collect(),
         }
     };
-    super::all_network_interfaces(node).map(connected).collect()
+    super::network_interfaces(node).map(connected).collect()
 }
 
 fn punt_interface(interface: &InterfacePlan, placement: RoutingPlacement) -> frr::PuntInterface {
@@ -94,8 +85,7 @@ fn punt_interface(interface: &InterfacePlan, placement: RoutingPlacement) -> frr
         let (ip, utility) = (address.ip, address.utility);
         let net = |ip| IpNet::new(ip, address.prefix_len).ok();
         // If routing runs on both nodes, FRR uses the utility address, and the shared address is only a BGP next hop.
-        let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
-        if placement == RoutingPlacement::Active || !interface.shared || is_link_local {
+        if placement == RoutingPlacement::Active || !interface.shared || super::is_link_local(ip) {
             punt_interface.addresses.extend(net(ip));
         } else {
             punt_interface.addresses.extend(utility.and_then(net));

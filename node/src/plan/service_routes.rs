@@ -41,7 +41,7 @@ impl<'a> ServiceResolver<'a> {
         });
         Self {
             authority,
-            interfaces: super::all_network_interfaces(node)
+            interfaces: super::network_interfaces(node)
                 .map(|it| (&it.name, it))
                 .collect(),
             pools: pools.collect(),
@@ -50,11 +50,9 @@ impl<'a> ServiceResolver<'a> {
         }
     }
 
-    /// The configured routes of `service`.
     pub(crate) fn routes_of(&self, service: &Service) -> &[&'a ServiceRoute] {
-        self.routes_by_service
-            .get(&service.name)
-            .map_or(&[], Vec::as_slice)
+        let routes = self.routes_by_service.get(&service.name);
+        routes.map_or(&[], Vec::as_slice)
     }
 
     /// The destination prefixes of `service`, plus the addresses of its interfaces in each IP family for which it has a
@@ -76,17 +74,19 @@ impl<'a> ServiceResolver<'a> {
     /// hops.
     pub(crate) fn compile_route(&self, service: &Service) -> to::Route {
         let routes = self.routes_of(service);
-        let first = routes.first();
-        match first.map(|it| (&it.delivery, it.options.nat_target)) {
+        let compiled = routes
+            .iter()
+            .filter_map(|it| self.service_route(service, it));
+        match routes
+            .first()
+            .map(|it| (&it.delivery, it.options.nat_target))
+        {
             Some((Delivery::LearnedRoutes, None)) => to::Route::Fib,
             Some((Delivery::Peers(peers), _)) => to::Route::SvrPeers(
                 super::peers::path_preference(self.authority, service, peers),
             ),
             Some(_) | None => to::Route::ServiceRoutes(to::RouteSet {
-                routes: routes
-                    .iter()
-                    .filter_map(|it| self.service_route(service, it))
-                    .collect(),
+                routes: compiled.collect(),
                 source_affinity: service.source_affinity,
             }),
         }
@@ -104,6 +104,7 @@ impl<'a> ServiceResolver<'a> {
             }
             None => options.priority,
         };
+        let next_hop = |it: &NextHop| self.next_hop(it, options.nat_target);
         Some(to::ServiceRoute {
             name: route.name.clone(),
             priority,
@@ -112,11 +113,7 @@ impl<'a> ServiceResolver<'a> {
             target: options.nat_target,
             target_port: options.port_target,
             next_hops: match &route.delivery {
-                Delivery::NextHops(hops) => Some(
-                    hops.iter()
-                        .filter_map(|it| self.next_hop(it, options.nat_target))
-                        .collect(),
-                ),
+                Delivery::NextHops(hops) => Some(hops.iter().filter_map(next_hop).collect()),
                 Delivery::LearnedRoutes | Delivery::Peers(_) => None,
             },
         })
@@ -140,9 +137,7 @@ impl<'a> ServiceResolver<'a> {
 
 /// Whether a subnet of `interface` holds `prefix`.
 pub(super) fn is_on_link(interface: &NetworkInterface, prefix: IpNet) -> bool {
-    interface
-        .addresses
-        .iter()
-        .filter_map(|it| it.interface.subnet())
-        .any(|it| it.contains(&prefix))
+    let addresses = interface.addresses.iter();
+    let mut subnets = addresses.filter_map(|it| it.interface.subnet());
+    subnets.any(|it| it.contains(&prefix))
 }

@@ -79,9 +79,8 @@ fn announcements(
 ) -> Vec<(VlanId, IpAddr)> {
     let mut ranked = Vec::new();
     for interface in &device.network_interfaces {
-        let addresses = announced_addresses(interface, vrrp)
-            .into_iter()
-            .filter(&is_of_family);
+        let addresses = announced_addresses(interface, vrrp).into_iter();
+        let addresses = addresses.filter(&is_of_family);
         ranked.extend(addresses.map(|ip| (interface.vlan, ip)).enumerate());
     }
     ranked.sort_unstable();
@@ -92,14 +91,13 @@ fn announcements(
 fn announced_addresses(interface: &NetworkInterface, vrrp: Vrrp) -> Vec<IpAddr> {
     let addresses = interface.addresses.iter();
     let mut all: Vec<_> = addresses.map(|it| it.interface.ip).collect();
-    let is_link_local = |ip: &IpAddr| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
-    if all.iter().any(IpAddr::is_ipv6) && !all.iter().any(is_link_local) {
+    if all.iter().any(IpAddr::is_ipv6) && !all.iter().copied().any(super::is_link_local) {
         all.insert(0, vrrp::virtual_link_local(vrrp.vrid).into());
     }
     all
 }
 
-/// The source address of IPv4 VRRP advertisements on `interface`: its first IPv4 utility address.
+/// The source address of IPv4 VRRP advertisements on `interface`: this node's first unshared IPv4 address there.
 pub(crate) fn advertisement_source_v4(interface: &NetworkInterface) -> Option<Ipv4Addr> {
     let mut addresses = interface.addresses.iter();
     addresses.find_map(|address| match address.interface.utility? {

@@ -28,10 +28,8 @@ pub(crate) fn describe_cause(
         TransitionCause::LinkDown(member) => {
             let member = status.members.get(usize::from(member.0));
             let name = member.map(|member| interface_display_name(data_plane, member.giid));
-            name.map_or_else(
-                || cause.to_string(),
-                |name| format!("interface {name} went down"),
-            )
+            let text = name.map(|name| format!("interface {name} went down"));
+            text.unwrap_or_else(|| cause.to_string())
         }
         TransitionCause::PeerSilent if site.peer().is_none() => {
             "BFD of the other router stopped".to_owned()
@@ -94,20 +92,23 @@ pub(crate) fn failover_reason(transition: &Transition) -> Option<FailoverReason>
     })
 }
 
-/// Converts to whole milliseconds, saturating at `u64::MAX`.
+/// Converts a duration to whole milliseconds, saturating at `u64::MAX`.
 pub(crate) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Converts to whole microseconds, saturating at `u64::MAX`.
+/// Converts a duration to whole microseconds, saturating at `u64::MAX`.
 pub(crate) fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
 pub(crate) fn refused(reason: &str) -> ApiError {
-    ApiError::Refused {
-        reason: reason.to_owned(),
-    }
+    ApiError::refused(reason)
+}
+
+pub(crate) const fn data_plane_stopped(_: forwarding::Stopped) -> ApiError {
+    let subsystem = "data plane";
+    ApiError::NotRunning { subsystem }
 }
 
 /// Converts a counter to `f64`. This is exact below 2^53, which packet counters do not reach.

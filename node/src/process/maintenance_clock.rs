@@ -14,7 +14,7 @@ use super::format::millis;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MaintenanceClock(Arc<Mutex<Option<ClockReference>>>);
 
-/// The wall clock and monotonic time at which a maintenance window in `records` was first seen in progress.
+/// The wall clock and monotonic time at which a maintenance window in `windows` was first seen in progress.
 #[derive(Debug)]
 struct ClockReference {
     windows: MaintenanceWindows,
@@ -27,12 +27,12 @@ impl MaintenanceClock {
     pub(crate) fn now(&self, state: &ControlState, clock: Clock) -> u64 {
         let records = state.maintenance_windows();
         let (unix_ms, at) = (clock.unix_millis(), clock.now());
-        let mut tie_breaker = self.0.lock();
-        if let Some(tie_breaker) = tie_breaker.as_ref().filter(|it| it.windows == *records) {
-            let elapsed = millis(at.saturating_since(tie_breaker.at));
-            return tie_breaker.unix_ms.saturating_add(elapsed);
+        let mut reference = self.0.lock();
+        if let Some(reference) = reference.as_ref().filter(|it| it.windows == *records) {
+            let elapsed = millis(at.saturating_since(reference.at));
+            return reference.unix_ms.saturating_add(elapsed);
         }
-        *tie_breaker = records.active_at(unix_ms).next().map(|_| ClockReference {
+        *reference = records.active_at(unix_ms).next().map(|_| ClockReference {
             windows: records.clone(),
             unix_ms,
             at,

@@ -4,7 +4,7 @@
 //! so callers look it up on each use or wait for a change.
 
 use config::bootstrap::Bootstrap;
-use config::valid::{NetworkInterface, Node, Router, Valid};
+use config::valid::{Node, Router, Valid};
 use raft::{GroupStatus, Member, MemberKind, MemberRole, RosterView};
 use runtime::watch;
 use types::{Name, NodeId};
@@ -59,9 +59,7 @@ impl NodeIdentity {
     /// The IDs of all router nodes, including this one and excluding the witness.
     pub(crate) fn node_ids(&self) -> Vec<NodeId> {
         let view = self.members.get();
-        router_nodes(view.members())
-            .map(|member| member.id)
-            .collect()
+        router_nodes(view.members()).map(|it| it.id).collect()
     }
 
     pub(crate) fn name(&self, id: NodeId) -> String {
@@ -79,11 +77,6 @@ impl NodeIdentity {
             std::future::pending::<()>().await;
         }
     }
-}
-
-pub(crate) fn network_interfaces(node: &Node) -> impl Iterator<Item = &NetworkInterface> {
-    let devices = node.device_interfaces.iter();
-    devices.flat_map(|it| &it.network_interfaces)
 }
 
 pub(crate) fn is_voter(group: &GroupStatus, id: NodeId) -> bool {

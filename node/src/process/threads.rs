@@ -55,9 +55,8 @@ impl ThreadUsage {
     /// Utilization in percent: the larger of CPU usage and time spent on frames. On an overloaded or virtual machine, a
     /// saturated session processor may never get a whole core.
     pub(crate) fn utilization(&self) -> f64 {
-        let occupied = self
-            .queue_stats
-            .map_or(0.0, |it| it.frames_per_s * it.execution_us / 1e4);
+        let queue = self.queue_stats;
+        let occupied = queue.map_or(0.0, |it| it.frames_per_s * it.execution_us / 1e4);
         self.cpu_percent.usage().max(occupied.min(100.0))
     }
 }
@@ -201,18 +200,13 @@ impl ThreadSampler {
         {
             self.samples.pop_front();
         }
-        let stats = self
-            .samples
-            .front()
-            .map(|first| stats_between(first, &sample));
+        let first = self.samples.front();
+        let stats = first.map(|first| stats_between(first, &sample));
         self.samples.push_back(sample);
         let (Some(mut stats), Some(last)) = (stats, last) else {
             return ThreadStats::default();
         };
-        let second = self
-            .samples
-            .back()
-            .map(|sample| stats_between(&last, sample));
+        let second = self.samples.back().map(|it| stats_between(&last, it));
         let second = second.unwrap_or_default();
         for (name, thread) in &mut stats.threads {
             let latest = second.threads.get(name).map(ThreadUsage::utilization);
@@ -252,11 +246,10 @@ fn stats_between(first: &ThreadSample, last: &ThreadSample) -> ThreadStats {
         let thread: &mut ThreadUsage = threads.entry(processor.thread.to_owned()).or_default();
         thread.queue_stats = Some(queue_stats_between(before, processor.totals, seconds));
     }
+    let opened = last.sessions_opened.wrapping_sub(first.sessions_opened);
     ThreadStats {
         threads,
-        new_sessions_per_s: saturating_f64(
-            last.sessions_opened.wrapping_sub(first.sessions_opened),
-        ) / seconds,
+        new_sessions_per_s: saturating_f64(opened) / seconds,
         ..ThreadStats::default()
     }
 }

@@ -52,13 +52,8 @@ impl RoleEventLog {
             epoch: epoch.to_string(),
             cause: cause.to_owned(),
         };
-        let severity = Severity::Info;
-        self.write_rate_limited(
-            RateClass::RoleChange,
-            (Topic::Ha, severity),
-            &message,
-            change,
-        );
+        let category = (Topic::Ha, Severity::Info);
+        self.write_rate_limited(RateClass::RoleChange, category, &message, change);
     }
 
     pub(crate) fn record_dual_active(&self, is_over: bool) {
@@ -71,12 +66,8 @@ impl RoleEventLog {
         let message = format!("redundancy-group {name} is active on the other node {state}");
         let group = self.event_group();
         let change = StateChange::Conflict { group, is_over };
-        self.write_rate_limited(
-            RateClass::RoleChange,
-            (Topic::Ha, severity),
-            &message,
-            change,
-        );
+        let category = (Topic::Ha, severity);
+        self.write_rate_limited(RateClass::RoleChange, category, &message, change);
     }
 
     pub(crate) fn record_link_change(&mut self, device: String, is_up: bool) {

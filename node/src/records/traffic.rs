@@ -159,12 +159,10 @@ impl ConfiguredNames {
     fn aggregate_keys(&self, share: &SessionBreakdown) -> Vec<(AggregateKey, SessionSide)> {
         let tenant = share.tenant.clone().unwrap_or_else(|| GLOBAL_TENANT.into());
         let service = &share.service;
+        let by_service = (MetricFamily::ByService, service.clone());
         let mut keys = vec![
             ((MetricFamily::ByTenant, tenant), SessionSide::Initiator),
-            (
-                (MetricFamily::ByService, service.clone()),
-                SessionSide::Responder,
-            ),
+            (by_service, SessionSide::Responder),
         ];
         let by_egress = self.routes_by_egress.get(&(service.clone(), share.egress));
         let route = by_egress.or_else(|| self.routes_by_service.get(service));
@@ -213,10 +211,9 @@ impl TrafficSummary {
         samples: &VecDeque<(Duration, Vec<SessionBreakdown>)>,
         names: &ConfiguredNames,
     ) -> Self {
-        let staying = self
-            .by_key
-            .keys()
-            .filter(|it| names.configured_keys.contains(it));
+        let keys = self.by_key.keys();
+        let staying = keys.filter(|it| names.configured_keys.contains(it));
+        let staying = staying.map(|it| (it.clone(), TrafficStats::default()));
         let mut next = Self {
             total: TrafficStats::default(),
             sessions_by_transport: Transport::ALL.map(|transport| {
@@ -224,9 +221,7 @@ impl TrafficSummary {
                 let meant = newest.filter(|it| Transport::of(it.protocol) == transport);
                 meant.map(|it| it.sessions).sum()
             }),
-            by_key: staying
-                .map(|it| (it.clone(), TrafficStats::default()))
-                .collect(),
+            by_key: staying.collect(),
         };
         let whole: Duration = samples.iter().map(|(time, _)| *time).sum();
         let total_seconds = whole.max(POLL_INTERVAL).as_secs_f64();
@@ -278,14 +273,11 @@ impl Actor for TrafficMeter {
             samples.push_back((now - std::mem::replace(&mut self.sampled_at, now), sample));
             samples.drain(..samples.len().saturating_sub(AVERAGED_SAMPLES));
             let valid = &self.running.get().valid;
-            let names = self
-                .site
-                .locate(valid)
-                .map(|(router, node)| ConfiguredNames::of(valid.authority(), router, node));
-            let next = self
-                .summary
-                .get()
-                .updated_from_samples(samples, &names.unwrap_or_default());
+            let located = self.site.locate(valid);
+            let names =
+                located.map(|(router, node)| ConfiguredNames::of(valid.authority(), router, node));
+            let names = names.unwrap_or_default();
+            let next = self.summary.get().updated_from_samples(samples, &names);
             self.summary.send(next);
         }
     }

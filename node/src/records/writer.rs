@@ -34,9 +34,7 @@ pub(crate) struct Archive {
 
 impl Archive {
     pub(crate) fn stores(&self) -> impl Iterator<Item = (&str, &HistoryStore)> {
-        self.stores
-            .iter()
-            .map(|(node, store)| (node.as_str(), store))
+        self.stores.iter().map(|(node, it)| (node.as_str(), it))
     }
 
     /// Returns the metric store of `node`, opening it if necessary.

@@ -45,7 +45,7 @@ const MIN_ADVERTISEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 const TRAFFIC_RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 const REPORT_COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A drill that has passed its precondition checks.
+/// A failover drill (a planned test of a failover) that has passed its precondition checks.
 pub(crate) struct DrillRequest {
     pub(crate) role: GroupRole,
     pub(crate) target_node: NodeId,
@@ -83,7 +83,7 @@ enum RecallReason {
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum DrillError {
-    /// The drill revealed a fault of the peer.
+    /// The failover drill revealed a fault of the peer.
     #[error("the drill has failed: {0}")]
     Failed(String),
     /// An unrelated event interrupted the drill, so its result is inconclusive.
@@ -96,7 +96,7 @@ pub(crate) type DrillJob = (
     oneshot::Sender<Result<DrillMeasurements, DrillError>>,
 );
 
-/// Runs one drill at a time.
+/// The actor that runs failover drills, one at a time.
 pub(crate) struct DrillRunner {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
@@ -139,10 +139,8 @@ impl DrillRunner {
         let ended = self.run_scenario(&request, &mut measurements).await;
         let (outcome, failure_reason) = match ended.clone() {
             Ok(()) => (DrillOutcome::Passed, String::new()),
-            Err(DrillError::Failed(failure_reason)) => (DrillOutcome::Failed, failure_reason),
-            Err(DrillError::Interrupted(failure_reason)) => {
-                (DrillOutcome::Inconclusive, failure_reason)
-            }
+            Err(DrillError::Failed(why)) => (DrillOutcome::Failed, why),
+            Err(DrillError::Interrupted(why)) => (DrillOutcome::Inconclusive, why),
         };
         tracing::info!(
             event = "drill",
@@ -191,9 +189,8 @@ impl DrillRunner {
         let announced = back.announced_at.unwrap_or(back.decided_at);
         measurements.failback_time = announced.saturating_since(back.detected_at);
         if let Some(alarm) = measurements.recall_reason {
-            return Err(self
-                .recall_error(alarm, (&to, measurements.peer_active_for), gauge)
-                .await);
+            let away = measurements.peer_active_for;
+            return Err(self.recall_error(alarm, (&to, away), gauge).await);
         }
         // Allow a tolerance, because the two nodes time the drill with different clocks.
         if measurements.peer_active_for + DETECTION_TOLERANCE < DRILL_DURATION {
@@ -274,10 +271,8 @@ impl DrillRunner {
         gauge: &mut LossGauge,
         measurements: &mut DrillMeasurements,
     ) -> Result<Transition, DrillError> {
-        let (to, redundancy) = (
-            self.site.name(request.target_node),
-            &request.role.redundancy,
-        );
+        let (peer, redundancy) = (request.target_node, &request.role.redundancy);
+        let to = self.site.name(peer);
         let mut received_at = None;
         while self.clock.now() < peer_active_at + DRILL_DURATION + DRILL_RETURN_TIMEOUT {
             let status = redundancy.status();
@@ -286,15 +281,14 @@ impl DrillRunner {
                     "this node is shutting down, and node {to} keeps the role"
                 )));
             }
-            let last = status.last_transition;
-            if let Some(back) =
-                last.filter(|last| last.to == StateName::Active && last.decided_at > peer_active_at)
+            if let Some(back) = status.last_transition
+                && back.to == StateName::Active
+                && back.decided_at > peer_active_at
             {
                 return Ok(back);
             }
-            if let Some((report, at)) =
-                status_message::latest_if_new(&self.cluster.state, request.target_node, received_at)
-            {
+            let latest = status_message::latest_if_new(&self.cluster.state, peer, received_at);
+            if let Some((report, at)) = latest {
                 received_at = Some(at);
                 // Skip early reports, whose counters may predate the peer's takeover.
                 let loss = (at > peer_active_at + RATE_WINDOW)
@@ -302,17 +296,14 @@ impl DrillRunner {
                 let losses = measurements.loss.into_iter().chain(loss.flatten());
                 measurements.loss = losses.max_by_key(|loss| loss.percent);
             }
-            let too_much = measurements
-                .loss
-                .filter(|loss| loss.percent > request.loss_limit_percent);
+            let limit = request.loss_limit_percent;
+            let too_much = measurements.loss.filter(|loss| loss.percent > limit);
+            let silent = || interface_without_advertisements(&status, peer_active_at);
             let is_overdue = self.clock.now() > peer_active_at + DRILL_DURATION + ROLE_RETURN_GRACE;
             measurements.recall_reason = measurements
                 .recall_reason
                 .or(too_much.map(RecallReason::Loss))
-                .or_else(|| {
-                    interface_without_advertisements(&status, peer_active_at)
-                        .map(RecallReason::NoAdvertisements)
-                })
+                .or_else(|| silent().map(RecallReason::NoAdvertisements))
                 .or(is_overdue.then_some(RecallReason::Overdue));
             if measurements.recall_reason.is_some() {
                 redundancy.request_role_back();
@@ -331,17 +322,10 @@ impl DrillRunner {
 /// Finds an interface that receives no advertisements from the peer, which has been active since `peer_active_at`.
 fn interface_without_advertisements(status: &GroupStatus, peer_active_at: Instant) -> Option<Giid> {
     let timeout = (status.interval * MAX_MISSED_ADVERTISEMENTS).max(MIN_ADVERTISEMENT_TIMEOUT);
-    let mut members = status
-        .members
-        .iter()
-        .filter(|it| it.link_up && it.advertises);
-    let found = members.find(|member| {
-        status.at
-            > member
-                .last_advert_at
-                .unwrap_or_default()
-                .max(peer_active_at)
-                + timeout
+    let members = status.members.iter();
+    let found = members.filter(|it| it.link_up && it.advertises).find(|it| {
+        let last_advert_at = it.last_advert_at.unwrap_or_default();
+        status.at > last_advert_at.max(peer_active_at) + timeout
     });
     found.map(|member| member.giid)
 }

@@ -15,7 +15,7 @@ use crate::configuration::running::RunningConfig;
 use crate::peer::status_message;
 use crate::plan;
 use crate::process::inputs::{InputChanged, WatchedInputs};
-use crate::process::site::{NodeIdentity, network_interfaces};
+use crate::process::site::NodeIdentity;
 use crate::roles::GroupRoles;
 
 /// The interval for rereading the hosts to probe from the neighbour table, while the peer's hellos arrive on every
@@ -67,9 +67,8 @@ impl Actor for LinkCheckFeeder {
 
     async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
         let statuses = self.roles.statuses();
-        let mut states = statuses
-            .iter()
-            .flat_map(|it| it.link_checks.networks.values());
+        let checks = statuses.iter().map(|it| &it.link_checks);
+        let mut states = checks.flat_map(|it| it.networks.values());
         let period = if states.all(|it| *it == Connectivity::PeerReachable) {
             IDLE_REFRESH_INTERVAL
         } else {
@@ -96,10 +95,7 @@ impl Actor for LinkCheckFeeder {
             let mut devices = known.devices.clone();
             devices.retain(|name, _| status.members.iter().any(|it| it.device == *name));
             // Heartbeats show that the peer runs even if its status messages are late.
-            let peer = known
-                .peer_results
-                .as_ref()
-                .filter(|_| status.peer.is_some());
+            let peer = status.peer.and(known.peer_results.as_ref());
             let fresh = |hosts: &[_]| expires_at.map_or_else(Vec::new, |_| hosts.to_vec());
             role.redundancy.set_link_checks(LinkCheckPlan {
                 devices,
@@ -118,7 +114,7 @@ impl LinkCheckFeeder {
         let Some((router, node)) = located.filter(|_| self.site.peer().is_some()) else {
             return NetworksByDevice::new();
         };
-        let interfaces = router.nodes.iter().flat_map(network_interfaces);
+        let interfaces = router.nodes.iter().flat_map(plan::network_interfaces);
         let own: BTreeSet<_> = interfaces
             .flat_map(|it| &it.addresses)
             .filter_map(|it| it.interface.utility)
@@ -126,14 +122,12 @@ impl LinkCheckFeeder {
         let mut neighbors = BTreeMap::<Giid, Vec<IpAddr>>::new();
         for host in self.data_plane.status().neighbors() {
             // A link-local address may be a node's own, or exist on several VLANs.
-            let is_link_local = matches!(host.ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
-            if !is_link_local && !own.contains(&host.ip) {
+            if !plan::is_link_local(host.ip) && !own.contains(&host.ip) {
                 neighbors.entry(host.interface).or_default().push(host.ip);
             }
         }
-        let round =
-            usize::try_from((self.clock.now() - Instant::START).as_secs() / HOST_ROTATION_SECONDS)
-                .unwrap_or(0);
+        let uptime = self.clock.now() - Instant::START;
+        let round = usize::try_from(uptime.as_secs() / HOST_ROTATION_SECONDS).unwrap_or(0);
         let networks = |device: &DeviceInterface| {
             let plan = |it: &NetworkInterface| {
                 let hosts = neighbors.get(&it.giid).map_or(&[][..], Vec::as_slice);

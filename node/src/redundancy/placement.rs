@@ -22,7 +22,9 @@ use crate::plan::{self, link_id_by_device_name, other_node};
 use crate::process::inputs::{InputChanged, WatchedInputs};
 use crate::process::site::NodeIdentity;
 use crate::roles::GroupRoles;
-use crate::roles::switchover::{GroupRole, makes_switchover_unsafe, switchover_target};
+use crate::roles::switchover::{
+    GroupRole, SWITCHOVER_TIMEOUT, makes_switchover_unsafe, switchover_target,
+};
 
 /// The interval between role placement evaluations while no decision is pending. The revert window and maintenance end
 /// without an event.
@@ -34,8 +36,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const PEER_REPORT_DELAY: Duration = Duration::from_secs(5);
 /// Maximum time between the two nodes detecting that a service has failed or recovered on both.
 const SERVICE_DETECTION_SKEW: Duration = Duration::from_secs(4);
-/// How long to wait for the peer to become active.
-const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A redundancy group's failback policy and next planned action, as shown to operators.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -194,10 +194,8 @@ impl PlacementTask {
         }
         let running = self.running.get();
         let (router, here) = self.site.locate(&running.valid).ok()?;
-        let mut devices = plan::redundancy::member_devices(
-            self.role.group_config(router)?,
-            other_node(router, here)?,
-        );
+        let (group, there) = (self.role.group_config(router)?, other_node(router, here)?);
+        let mut devices = plan::redundancy::member_devices(group, there);
         Some(devices.any(|device| {
             let mut missing = peer_facts.missing_adverts_on.iter();
             missing.any(|it| it.as_str() == device.interface_name)
@@ -214,11 +212,9 @@ impl PlacementTask {
     fn failback_policy(&self) -> (FailbackPolicy, Duration) {
         let running = self.running.get();
         let located = self.site.locate(&running.valid).ok();
-        located
-            .and_then(|(router, _)| {
-                plan::redundancy::failback_policy(self.role.group_config(router)?)
-            })
-            .unwrap_or_default()
+        let group = located.and_then(|(router, _)| self.role.group_config(router));
+        let policy = group.and_then(plan::redundancy::failback_policy);
+        policy.unwrap_or_default()
     }
 
     fn placement_facts(&self, status: &GroupStatus, affinity: GroupAffinity) -> PlacementFacts {
@@ -235,9 +231,8 @@ impl PlacementTask {
         let services = verdict.pair.iter().flat_map(|it| it.local.service_faults());
         let impacts = services.map(|it| it.impact);
         let service = impacts.filter(|it| it.is_local()).max();
-        let is_isolated = status
-            .interfaces()
-            .any(|it| status.link_checks.is_isolated(it));
+        let mut interfaces = status.interfaces();
+        let is_isolated = interfaces.any(|it| status.link_checks.is_isolated(it));
         let had_for = active_since.map(|since| self.clock.now() - since);
         let is_report_pending = switchover_reason == Some(SwitchoverReason::OutOfReach)
             && had_for < Some(PEER_REPORT_DELAY);

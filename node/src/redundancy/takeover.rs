@@ -104,15 +104,13 @@ impl RoleEventHandler {
             }
             Event::Neighbor {
                 address,
-                reachability: NeighborReachability::Lost,
-            } => {
-                tracing::warn!(event = "neighbor-lost", %address, "a tracked neighbour does not answer");
-            }
-            Event::Neighbor {
-                address,
                 reachability,
             } => {
-                tracing::info!(%address, %reachability, "tracked neighbour");
+                if reachability == NeighborReachability::Lost {
+                    tracing::warn!(event = "neighbor-lost", %address, "a tracked neighbour does not answer");
+                } else {
+                    tracing::info!(%address, %reachability, "tracked neighbour");
+                }
             }
             Event::LinkState { device, up } => {
                 self.data_plane.fabric().recheck_links();
@@ -137,11 +135,9 @@ impl RoleEventHandler {
     fn handle_status_change(&self) {
         if self.group.id == GroupId::First {
             let status = self.group.redundancy.status();
-            let is_running = status
-                .peer
-                .is_some_and(|it| it.state != PeerState::Initialize);
-            self.control
-                .set_peer_alive(status.is_peer_alive && is_running);
+            let peer = status.peer.filter(|_| status.is_peer_alive);
+            let is_alive = peer.is_some_and(|it| it.state != PeerState::Initialize);
+            self.control.set_peer_alive(is_alive);
         }
         self.roles.notify_change();
     }
@@ -174,9 +170,8 @@ impl RoleEventHandler {
         self.active_epoch.send(Some(epoch));
         let reason = format::failover_reason(&transition);
         // In a switchover, the peer's last message is its resignation.
-        let resigned = reason
-            .filter(|it| it.is_planned())
-            .map(|_| transition.detected_at);
+        let planned = reason.filter(|it| it.is_planned());
+        let resigned = planned.map(|_| transition.detected_at);
         let takeover = Failover {
             epoch,
             cause,

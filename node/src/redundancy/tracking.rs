@@ -175,12 +175,11 @@ impl ConditionTracker {
     }
 
     fn log_change(&self, found: &ConditionStatus) {
-        let (ConditionStatus { group, name, .. }, reachability) =
-            (found, found.penalty_input.reachability);
-        let before = self.statuses.get();
+        let (group, name) = (&found.group, &found.name);
+        let (reachability, before) = (found.penalty_input.reachability, self.statuses.get());
         let before = before
             .iter()
-            .find(|it| it.group == *group && it.name == *name);
+            .find(|it| (&it.group, &it.name) == (group, name));
         if before.is_some_and(|before| before.penalty_input.reachability != reachability) {
             tracing::warn!(event = "condition", %group, "tracked {name} is {reachability}");
         }

@@ -21,7 +21,7 @@ use runtime::{Clock, watch};
 use types::{Instant, PeerState, SwitchoverReason};
 
 use super::drift::DriftStatus;
-use crate::roles::switchover::{GroupRole, switchover_target};
+use crate::roles::switchover::{GroupRole, SWITCHOVER_TIMEOUT, switchover_target};
 
 /// The environment variable that passes the time of a resync restart, in Unix milliseconds, to the new process.
 const RESTART_TIME_ENV_VAR: &str = "TANDEM_BEGAN_ANEW";
@@ -31,8 +31,6 @@ const MIN_RESTART_INTERVAL_MS: u64 = 24 * 3_600_000;
 const REQUIRED_MISMATCHES: u32 = 3;
 /// A voter counts as unreachable after this long without a message, which makes a restart of this node unsafe.
 const VOTER_UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
-/// How long to wait for the peer to become active.
-const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The replicated state has diverged, and the process must restart.
 #[derive(Debug, thiserror::Error)]

@@ -84,7 +84,8 @@ impl DriftStatus {
         self.nat_collisions = sessions;
     }
 
-    /// Whether `peer` has yet to join this state generation, or to republish the sessions of an earlier one.
+    /// Whether `peer` has yet to join this `generation` (lifetime of the state Raft group), or to republish the
+    /// sessions of an earlier one.
     pub(crate) fn is_peer_republishing(
         &self,
         peer: Option<&Peer>,
@@ -180,10 +181,8 @@ impl SessionAuditor {
         }
         let mut status = self.status.cloned();
         let committed = &audited.committed_digest;
-        status.stats.comparison =
-            audit_state
-                .local_monitor
-                .sample(committed, &table.digest, precision, now);
+        let monitor = &mut audit_state.local_monitor;
+        status.stats.comparison = monitor.sample(committed, &table.digest, precision, now);
         if has_suspects {
             audit_state.finish_listing(&audited.confirmed_suspects, now);
             record_repairs(&mut status.stats, &audited);
@@ -264,10 +263,8 @@ impl SessionAuditor {
     fn is_stable(&self, audit_state: &AuditState, now: Instant) -> bool {
         let state = self.cluster.state.status();
         let status = self.status.get();
-        let peer = self.site.peer();
-        let peer = status
-            .status_of(peer.as_ref())
-            .filter(|it| it.is_fresh(now));
+        let peer = status.status_of(self.site.peer().as_ref());
+        let peer = peer.filter(|it| it.is_fresh(now));
         state.health == Health::Ok
             && is_voter(&state, self.site.id)
             && now.saturating_since(audit_state.stable_since) >= REPAIR_HOLDOFF
@@ -332,12 +329,11 @@ async fn request_audit(
         let programmed = audited.installed_digest.take()?;
         Some((audited, programmed.wait().await.ok()?))
     };
-    tokio::time::timeout(AUDIT_TIMEOUT, both)
-        .await
-        .unwrap_or_else(|_late| {
-            tracing::warn!(waited = ?AUDIT_TIMEOUT, "audit skipped: the session processors do not answer");
-            None
-        })
+    let Ok(result) = tokio::time::timeout(AUDIT_TIMEOUT, both).await else {
+        tracing::warn!(waited = ?AUDIT_TIMEOUT, "audit skipped: the session processors do not answer");
+        return None;
+    };
+    result
 }
 
 fn record_repairs(stats: &mut DriftStats, audited: &AuditResult) {

@@ -177,12 +177,9 @@ impl SessionInstaller {
         let checkpoint = self.changes.drain_and_query(|state, applied_index| {
             self.tracer.prune(|id| state.rank(id), now);
             let sums = (state.digest(), state.checksum());
-            ((sums, applied_index), confirm_suspects(&audit, state))
+            (sums, applied_index, confirm_suspects(&audit, state))
         });
-        let Some((
-            behind,
-            (((committed_digest, state_checksum), applied_index), confirmed_suspects),
-        )) = checkpoint
+        let Some((behind, (sums, applied_index, (confirmed_suspects, repairs)))) = checkpoint
         else {
             return Ok(());
         };
@@ -190,7 +187,7 @@ impl SessionInstaller {
         for committed in behind {
             self.install(committed).await?;
         }
-        let (confirmed_suspects, repairs) = confirmed_suspects;
+        let (committed_digest, state_checksum) = sums;
         let mut differences = DifferenceCounts::default();
         let to_repair = confirmed_suspects.iter().take(repairs.len());
         for difference in to_repair.filter_map(SuspectSession::difference) {

@@ -87,10 +87,8 @@ impl PortBlockClaimer {
         let control = &self.cluster.control;
         let state = control.state();
         let held = state.granted_port_blocks(self.site.id, address);
-        if free_blocks(&state, self.local_and_peer_ids(), address)
-            .next()
-            .is_none()
-        {
+        let ids = self.local_and_peer_ids();
+        if free_blocks(&state, ids, address).next().is_none() {
             return;
         }
         let claim = ControlCommand::ClaimPortBlocks {
@@ -118,12 +116,8 @@ impl PortBlockClaimer {
         let taken = taken.map_or(&[][..], Vec::as_slice);
         // A new cluster generation revokes all blocks that were not granted in it, so check which ones remain.
         let taken = self.data_plane.nat_ports().granted(address, taken);
-        let more = next_provisional_blocks(
-            &self.cluster.control.state(),
-            self.local_and_peer_ids(),
-            address,
-            &taken,
-        );
+        let state = self.cluster.control.state();
+        let more = next_provisional_blocks(&state, self.local_and_peer_ids(), address, &taken);
         if more.is_empty() {
             // All blocks are in use. Sessions that get no port are counted as `nat-exhausted`.
             return;
@@ -142,11 +136,8 @@ impl PortBlockClaimer {
 
     /// Applies the port blocks that the committed state grants for `address`, including those whose claim timed out.
     fn sync_committed_grants(&mut self, address: IpAddr) {
-        let granted = self
-            .cluster
-            .control
-            .state()
-            .granted_port_blocks(self.site.id, address);
+        let state = self.cluster.control.state();
+        let granted = state.granted_port_blocks(self.site.id, address);
         self.apply_grants(address, &granted);
     }
 

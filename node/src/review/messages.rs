@@ -34,7 +34,7 @@ fn assertion_problem(
 pub(super) fn broken_assertion(
     assertion: &Assertion,
     example: &Counterexample,
-    vocabulary: &FlowFormatter,
+    formatter: &FlowFormatter,
 ) -> Problem {
     let cause = match (example.rule, &example.service) {
         (Some(rule), _) => format!("firewall rule {rule}"),
@@ -44,7 +44,7 @@ pub(super) fn broken_assertion(
         }
         (None, None) => "the default, because no service or rule matches".to_owned(),
     };
-    let flow = vocabulary.describe_flow(example);
+    let flow = formatter.describe_flow(example);
     let reason = match assertion.expectation {
         AssertionExpectation::Never => format!("it is broken: {flow} is allowed by {cause}"),
         AssertionExpectation::Always if example.is_deliverable => {

@@ -49,22 +49,17 @@ impl AddressPlaceholders {
             let sets = &valid.authority().firewall.address_sets;
             for set in sets.iter().filter(|it| it.is_fetched()) {
                 let offset = u32::try_from(set_addresses.len() + 1).unwrap_or_default();
-                let v4 = IpAddr::from(Ipv4Addr::from_bits(
-                    SET_PLACEHOLDER_BASE_V4.to_bits() + offset,
-                ));
-                let v6 = IpAddr::from(Ipv6Addr::from_bits(
-                    SET_PLACEHOLDER_BASE_V6.to_bits() + u128::from(offset),
-                ));
-                let addresses = RangeSet::of_prefixes([v4, v6].map(IpNet::from));
+                let v4 = Ipv4Addr::from_bits(SET_PLACEHOLDER_BASE_V4.to_bits() + offset);
+                let v6 =
+                    Ipv6Addr::from_bits(SET_PLACEHOLDER_BASE_V6.to_bits() + u128::from(offset));
+                let addresses =
+                    RangeSet::of_prefixes([IpAddr::V4(v4), IpAddr::V6(v6)].map(IpNet::from));
                 set_addresses
                     .entry(set_identity(set))
                     .or_insert(Arc::new(addresses));
             }
-            for client in valid
-                .router(router)
-                .into_iter()
-                .flat_map(dhcp_client_interfaces)
-            {
+            let routers = valid.router(router).into_iter();
+            for client in routers.flat_map(dhcp_client_interfaces) {
                 let network = LEASE_PLACEHOLDER_BASE.to_bits()
                     + 4 * u32::try_from(leases.len()).unwrap_or_default();
                 leases.entry(client.name.clone()).or_insert(LeasedAddress {
@@ -123,24 +118,17 @@ impl AddressPlaceholders {
     }
 
     /// Compiles `node` for the policy analysis. `valid` must already have the placeholder leases.
-    pub(super) fn compile_site(
+    pub(super) fn analysis_input(
         &self,
         valid: &Valid,
         router: &Router,
         node: &Node,
     ) -> AnalysisInput {
-        let (plan, _) = plan::forwarding::compile(
-            (ProcessParams::OFFLINE, &GroupAssignment::of(router, node)),
-            (valid.authority(), &self.fetched_placeholders(valid)),
-            router,
-            node,
-        );
+        let process = (ProcessParams::OFFLINE, &GroupAssignment::of(router, node));
+        let policy = (valid.authority(), &self.fetched_placeholders(valid));
+        let (plan, _) = plan::forwarding::compile(process, policy, router, node);
         let intent = RoutingIntent::of(router, node);
-        let dependent: Vec<_> = intent
-            .dependent_routes
-            .iter()
-            .map(|(route, _)| *route)
-            .collect();
+        let dependent: Vec<_> = intent.dependent_routes.iter().map(|it| it.0).collect();
         let routing = Routing {
             fib: routing::add_dependent_routes(&plan.fib, &fib::Fib::default(), &dependent).fib,
             punt_filter: None,
@@ -227,24 +215,17 @@ fn learning_interfaces(router: &Router, topology: &Topology) -> Vec<Giid> {
 fn local_services(router: &Router, node: &Node, topology: &Topology) -> Vec<LocalService> {
     let single = |key| (key, key);
     let forwarders = ::dhcp::Plan::new(router, node, &[]);
-    let interfaces: RangeSet = forwarders
-        .forwarders
-        .keys()
-        .map(|it| single(interface_key(Some(*it))))
-        .collect();
-    let dns = forwarders
-        .dns_addresses()
-        .into_iter()
-        .map(|address| LocalService {
-            address,
-            transports: [Protocol::TCP, Protocol::UDP]
-                .map(|it| single(transport_key(it, DNS_PORT)))
-                .into_iter()
-                .collect(),
-            interfaces: interfaces.clone(),
-            frees_ports_elsewhere: true,
-            access: Access::new(Vec::new(), Scope::Public),
-        });
+    let key_of = |giid: Giid| single(interface_key(Some(giid)));
+    let interfaces: RangeSet = forwarders.forwarders.keys().copied().map(key_of).collect();
+    let dns_ports = [Protocol::TCP, Protocol::UDP].map(|it| single(transport_key(it, DNS_PORT)));
+    let dns = forwarders.dns_addresses().into_iter();
+    let dns = dns.map(|address| LocalService {
+        address,
+        transports: RangeSet::from_iter(dns_ports),
+        interfaces: interfaces.clone(),
+        frees_ports_elsewhere: true,
+        access: Access::new(Vec::new(), Scope::Public),
+    });
     let host = HostServices::compile(router, node, topology);
     let host = host
         .addresses()
@@ -255,11 +236,7 @@ fn local_services(router: &Router, node: &Node, topology: &Topology) -> Vec<Loca
             .transports
             .iter()
             .fold(RangeSet::default(), |all, it| all.union(&it.to_range_set())),
-        interfaces: service
-            .is_enabled
-            .then(|| single(interface_key(Some(service.interface))))
-            .into_iter()
-            .collect(),
+        interfaces: RangeSet::from_iter(service.is_enabled.then(|| key_of(service.interface))),
         frees_ports_elsewhere: false,
         access: service.access.clone(),
     });

@@ -13,13 +13,16 @@ use vrrp::{GroupState, GroupStatus, Handover, PeerStatus};
 
 use crate::plan;
 
+/// How long to wait for the peer to take the active role, which needs one round trip.
+pub(crate) const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// How often the group's state is polled during a switchover.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Time allowed for the heartbeat thread to execute a command and publish its new status.
 const COMMAND_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// A handle to one redundancy group on this node: its heartbeat thread and its epoch fence.
+/// A handle to one redundancy group on this node: its heartbeat thread, and the fence that enables forwarding.
 #[derive(Clone, Debug)]
 pub(crate) struct GroupRole {
     pub(crate) id: GroupId,
@@ -72,11 +75,11 @@ pub(crate) fn failover_target(status: &GroupStatus) -> Result<PeerStatus, Switch
 /// The peer's ID, if it would accept a switchover; otherwise the reason why not. It must have no more links down than
 /// this node.
 pub(crate) fn switchover_target(status: &GroupStatus) -> Result<NodeId, SwitchoverError> {
-    let failover_target = failover_target(status)?;
-    if failover_target.links_down() > status.links_down() {
-        return Err(SwitchoverError::NotReady(failover_target.state));
+    let peer = failover_target(status)?;
+    if peer.links_down() > status.links_down() {
+        return Err(SwitchoverError::NotReady(peer.state));
     }
-    Ok(failover_target.node)
+    Ok(peer.node)
 }
 
 /// Whether this failed check means that a switchover might lose sessions or connectivity.
@@ -118,7 +121,6 @@ pub(crate) fn makes_switchover_unsafe(failed: &CheckFailure) -> bool {
 }
 
 impl GroupRole {
-    /// This group's configuration in `router`.
     pub(crate) fn group_config<'a>(&self, router: &'a Router) -> Option<&'a RedundancyGroup> {
         plan::redundancy::find_group_config(router, (self.id, &self.name))
     }
@@ -182,9 +184,8 @@ impl GroupRole {
             let is_over = silence.is_some() || status.at > started_at + COMMAND_TIMEOUT;
             !(is_over && matches!(status.state, GroupState::Active { .. }))
         };
-        let outcome = self
-            .wait_for_outcome(started_at, timeout, keep_waiting)
-            .await;
+        let waiting = self.wait_for_outcome(started_at, timeout, keep_waiting);
+        let outcome = waiting.await;
         let silent_for = silence.map_or(Duration::ZERO, |(since, until)| until - since);
         (outcome, silent_for)
     }
@@ -220,9 +221,8 @@ fn switchover_outcome(status: &GroupStatus, started_at: Instant) -> SwitchoverOu
     if last.is_none_or(|last| last.decided_at <= started_at) {
         return SwitchoverOutcome::Pending;
     }
-    let taken = status
-        .last_handover
-        .filter(|taken| taken.completed_at > started_at);
+    let taken = status.last_handover;
+    let taken = taken.filter(|it| it.completed_at > started_at);
     match (&status.state, taken) {
         (GroupState::Active { .. }, _) => SwitchoverOutcome::Returned,
         (GroupState::Initialize | GroupState::Backup | GroupState::Fault { .. }, Some(taken)) => {

@@ -17,14 +17,8 @@ const RECORD_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Builds the routing convergence record from a sweep of stale routes; `None` if this node is not active for `role` or
 /// the protocol was unconfigured.
-pub(super) fn from_sweep(
-    SweepRecord {
-        sweep,
-        neighbor_outage_ms,
-        ..
-    }: &SweepRecord,
-    role: &GroupRole,
-) -> Option<RoutingConvergence> {
+pub(super) fn from_sweep(record: &SweepRecord, role: &GroupRole) -> Option<RoutingConvergence> {
+    let sweep = &record.sweep;
     Some(RoutingConvergence {
         group: role.name.clone(),
         epoch: role.gate.active_epoch()?,
@@ -37,7 +31,7 @@ pub(super) fn from_sweep(
         },
         routes_removed: sweep.routes_removed as u64,
         routes_kept: sweep.routes_kept as u64,
-        neighbor_outage_ms: neighbor_outage_ms.clone(),
+        neighbor_outage_ms: record.neighbor_outage_ms.clone(),
     })
 }
 
@@ -51,9 +45,8 @@ pub(super) async fn commit_records(
         let command = ControlCommand::RecordConvergence(record);
         while let Err(error) = control.propose(command.clone()).await {
             tracing::debug!(%error, "cannot record routing convergence; retrying");
-            clock
-                .wait_until(Some(clock.now() + RECORD_RETRY_INTERVAL))
-                .await;
+            let retry_at = clock.now() + RECORD_RETRY_INTERVAL;
+            clock.wait_until(Some(retry_at)).await;
         }
     }
 }

@@ -69,15 +69,11 @@ impl LocalStack {
     }
 
     pub(super) fn socket_directory(&self) -> Option<&Path> {
-        self.instance
-            .as_ref()
-            .map(|run| run.socket_directory.as_path())
+        Some(self.instance.as_ref()?.socket_directory.as_path())
     }
 
     pub(super) fn punt_filter(&self) -> Option<Arc<RoutingPuntFilter>> {
-        self.instance
-            .as_ref()
-            .map(|run| Arc::clone(&run.punt_filter))
+        Some(Arc::clone(&self.instance.as_ref()?.punt_filter))
     }
 
     /// Returns the configuration event for the RIB, if `protocols` has changed it.
@@ -202,9 +198,8 @@ impl LocalStack {
         let bgp = bgp.filter(|it| is_held && it.restart == RestartMode::Enabled);
         let neighbors = bgp.flat_map(|it| &it.neighbors).filter(|it| !it.is_passive);
         let (addresses, sessions) = (neighbors.map(|it| it.address), &status.observation.sessions);
-        let refused = self
-            .collision_guard
-            .neighbors_to_refuse(addresses, sessions, now);
+        let guard = &mut self.collision_guard;
+        let refused = guard.neighbors_to_refuse(addresses, sessions, now);
         if refused != run.punt_filter.outgoing_only
             || status.restarting_ospf_links != run.punt_filter.restarting_ospf
         {
@@ -245,9 +240,8 @@ impl StackInstance {
         let (namespace, ends) = stack.veth_pairs();
         for end in ends {
             let (giid, ifindex) = (end.giid, end.data_plane_ifindex);
-            let punt_interface = namespace
-                .run(move || forwarding::PuntPort::open(giid, ifindex))
-                .await?;
+            let open = move || forwarding::PuntPort::open(giid, ifindex);
+            let punt_interface = namespace.run(open).await?;
             let serving = ctx.data_plane.punt().serve(punt_interface);
             tasks.spawn(async move {
                 if let Err(error) = serving.await {
@@ -312,24 +306,17 @@ impl StackInstance {
             is_standby: self.inputs.is_standby,
             version: self.version,
         };
-        let with_bfd = setting
-            .reachable_bgp_neighbors()
-            .filter(|it| it.bfd.is_some());
+        let neighbors = || setting.reachable_bgp_neighbors();
+        let with_bfd = neighbors().filter(|it| it.bfd.is_some());
         let pim = protocols.pim.iter().flat_map(|it| &it.interfaces);
         self.punt_filter = Arc::new(RoutingPuntFilter {
             pim_interfaces: pim.filter(|it| !it.is_passive).map(|it| it.giid).collect(),
-            bgp_neighbors: setting
-                .reachable_bgp_neighbors()
-                .map(|it| it.address)
-                .collect(),
+            bgp_neighbors: neighbors().map(|it| it.address).collect(),
             outgoing_only: BTreeSet::new(),
             loopbacks: protocols.loopbacks.iter().copied().collect(),
             restarting_ospf: BTreeSet::new(),
             bfd_peers: with_bfd.map(|it| it.address).collect(),
-            ospf_interfaces: setting
-                .active_ospf_interfaces()
-                .map(|(_, interface)| interface)
-                .collect(),
+            ospf_interfaces: setting.active_ospf_interfaces().map(|it| it.1).collect(),
         });
         let plan = Arc::new(Plan::new(setting));
         self.desired.send_modify(|desired| desired.plan = plan);

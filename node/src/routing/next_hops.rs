@@ -57,11 +57,8 @@ impl NextHopMonitor {
         router: &Router,
         node: &Node,
     ) {
-        self.static_route_hops = intent
-            .fixed_routes
-            .iter()
-            .map(|it| static_route_next_hop(intent, it))
-            .collect();
+        let hop_of = |it| static_route_next_hop(intent, it);
+        self.static_route_hops = intent.fixed_routes.iter().map(hop_of).collect();
         self.service_paths.configure(authority, router, node);
         self.intent = Arc::clone(intent);
         (self.is_reconfigured, self.poll_at) = (true, Some(Instant::START));
@@ -104,10 +101,8 @@ impl NextHopMonitor {
             .iter()
             .filter(|it| !it.link.oper_up && it.role != InterfaceRole::ViaPeer);
         let links_down = confirm_failures(&mut self.failing_links, down.map(|it| it.giid), now);
-        let configured = self
-            .service_paths
-            .hops()
-            .chain(self.static_route_hops.iter().flatten());
+        let static_hops = self.static_route_hops.iter().flatten();
+        let configured = self.service_paths.hops().chain(static_hops);
         let probed_gateways: BTreeSet<_> = configured
             .filter(|hop| !hop.is_unrouted() && !links_down.contains(&hop.interface))
             .copied()
@@ -160,10 +155,8 @@ impl NextHopMonitor {
             .iter()
             .filter(|it| matches!(it.role, InterfaceRole::Standby | InterfaceRole::ServingPeer));
         // The first poll after a takeover still adopts the peer's last report.
-        let mut standby = std::mem::replace(
-            &mut self.standby_interfaces,
-            current.map(|it| it.giid).collect(),
-        );
+        let mut standby = std::mem::take(&mut self.standby_interfaces);
+        self.standby_interfaces = current.map(|it| it.giid).collect();
         standby.extend(&self.standby_interfaces);
         self.peer_failures
             .update(ctx, &next.probed_gateways, &standby);
@@ -182,25 +175,17 @@ impl NextHopMonitor {
 
     /// The IDs of dead gateways and failed service paths, for the status message to the peer.
     pub(super) fn failure_ids(&self) -> Vec<u64> {
-        let dead = self
-            .state
-            .dead_gateways
-            .intersection(&self.state.probed_gateways);
+        let state = &self.state;
+        let dead = state.dead_gateways.intersection(&state.probed_gateways);
         let gateways = dead.copied().map(gateway_id);
         let ids = gateways.chain(self.service_paths.failed_path_ids());
         ids.take(MAX_REPORTED_FAILURES).collect()
     }
 
     fn replace_state(&mut self, mut next: NextHops) {
-        for hop in next
-            .dead_gateways
-            .symmetric_difference(&self.state.dead_gateways)
-        {
-            let state = if next.dead_gateways.contains(hop) {
-                "dead"
-            } else {
-                "live"
-            };
+        let dead = &next.dead_gateways;
+        for hop in dead.symmetric_difference(&self.state.dead_gateways) {
+            let state = if dead.contains(hop) { "dead" } else { "live" };
             tracing::warn!(event = "next-hop", gateway = %hop.neighbor, state, "next hop changed state");
         }
         let routes = self.intent.fixed_routes.iter().zip(&self.static_route_hops);
@@ -222,20 +207,16 @@ impl NextHopMonitor {
 
         let fixed = self.intent.fixed_routes.iter().zip(&self.static_route_hops);
         let fixed = fixed.filter(|(_, hop)| !hop.iter().all(is_live));
-        let lost = dependent
-            .iter()
-            .filter(|it| it.is_gateway_down)
-            .map(|it| it.prefix);
+        let lost = dependent.iter().filter(|it| it.is_gateway_down);
+        let lost = lost.map(|it| it.prefix);
         let prefixes = fixed.map(|(route, _)| route.prefix).chain(lost);
         let prefixes = prefixes.filter(|prefix| {
             let address = prefix.network();
             // The host route to a tracked address carries only probes.
             let is_probe = prefix.prefix_len() == prefix.max_prefix_len()
                 && dependent.iter().any(|it| it.gateway == address);
-            !is_probe
-                && !lookup_next_hop(routing, &self.intent, address)
-                    .iter()
-                    .any(is_live)
+            let hop = || lookup_next_hop(routing, &self.intent, address);
+            !is_probe && !hop().iter().any(is_live)
         });
         let services = self.service_paths.unreachable_services.iter();
         let services = services.map(|name| format!("service {name}"));
@@ -313,9 +294,8 @@ fn lost_gateways<'a>(
                 interface: interface.giid,
                 neighbor: target.gateway.unwrap_or(target.address),
             };
-            *all_lost
-                .entry((hop, target.gateway.is_some()))
-                .or_insert(true) &= target.reachability != NeighborReachability::Reached;
+            let is_lost = all_lost.entry((hop, target.gateway.is_some()));
+            *is_lost.or_insert(true) &= target.reachability != NeighborReachability::Reached;
         }
     }
     all_lost.retain(|_, is_lost| *is_lost);

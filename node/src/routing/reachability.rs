@@ -48,16 +48,12 @@ impl ProbeVerdict {
 pub(super) fn probe_targets(probe: &ProbeProfile, via: Hop) -> impl Iterator<Item = ProbeTarget> {
     let addresses = probe.addresses.iter();
     let of_family = addresses.filter(move |it| it.is_ipv4() == via.neighbor.is_ipv4());
-    of_family.map(move |&address| ProbeTarget {
-        address,
-        hop: if via.is_unrouted() {
-            Hop {
-                neighbor: address,
-                ..via
-            }
-        } else {
-            via
-        },
+    of_family.map(move |&address| {
+        let mut hop = via;
+        if via.is_unrouted() {
+            hop.neighbor = address;
+        }
+        ProbeTarget { address, hop }
     })
 }
 

@@ -10,8 +10,8 @@ use session::policy::{NextHop, PathId, Route, ServiceRoute};
 use types::{Giid, Hop, Instant, Name};
 
 use super::reachability::{ProbeVerdict, probe_targets};
+use crate::plan::network_interfaces;
 use crate::plan::service_routes::ServiceResolver;
-use crate::process::site::network_interfaces;
 
 /// Why a service path is not used for new sessions.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -185,15 +185,11 @@ impl ServicePaths {
             let is_on_link = hop.neighbor == target;
             Some(if is_on_link { hop.unrouted() } else { hop })
         });
-        let is_ipv4 = path.family.is_ipv4();
+        let (is_ipv4, addressed) = (path.family.is_ipv4(), &self.addressed_interfaces);
         let fault = match hop {
             None => Some(PathFault::NoRoute),
             Some(hop) if state.links_down.contains(&hop.interface) => Some(PathFault::LinkDown),
-            Some(hop)
-                if !self
-                    .addressed_interfaces
-                    .contains(&(hop.interface, is_ipv4)) =>
-            {
+            Some(hop) if !addressed.contains(&(hop.interface, is_ipv4)) => {
                 Some(PathFault::NoAddress)
             }
             Some(hop) => (!state.is_live(hop)).then_some(PathFault::GatewayDown),
@@ -239,9 +235,8 @@ fn apply_probes(
     seen: &PathObservations<'_>,
 ) -> Option<(PathId, ProbeVerdict)> {
     let settings = status.path.reachability.as_ref()?;
-    let hop = status
-        .hop
-        .filter(|_| status.fault != Some(PathFault::NoAddress))?;
+    let has_address = status.fault != Some(PathFault::NoAddress);
+    let hop = status.hop.filter(|_| has_address)?;
     for probe in &settings.probes {
         for target in probe_targets(probe, hop) {
             let entry = state.probe_targets.entry(target);
@@ -253,9 +248,8 @@ fn apply_probes(
     }
     let id = status.path.route.path_id(hop);
     let verdict = if seen.standby_interfaces.contains(&hop.interface) {
-        seen.peer_failures
-            .contains(&id.0)
-            .then_some(ProbeVerdict::Failed)?
+        let has_failed = seen.peer_failures.contains(&id.0);
+        has_failed.then_some(ProbeVerdict::Failed)?
     } else {
         let last = before.get(&id).copied().unwrap_or_default();
         last.updated(settings, hop, &seen.probe_results, seen.now)
@@ -276,9 +270,8 @@ fn apply_probes(
 fn mark_selected_paths(paths: &mut [PathStatus]) -> bool {
     let users = |path: &ServicePath| {
         let named = path.route.tenants.iter().cloned().map(Some);
-        named
-            .chain(path.route.tenants.is_empty().then_some(None))
-            .collect::<Vec<_>>()
+        let all = path.route.tenants.is_empty().then_some(None);
+        named.chain(all).collect::<Vec<_>>()
     };
     let mut best = BTreeMap::new();
     for status in &*paths {
@@ -291,9 +284,8 @@ fn mark_selected_paths(paths: &mut [PathStatus]) -> bool {
     }
     for next_hops in paths.chunk_by_mut(|a, b| a.path.route.name == b.path.route.name) {
         if let Some(first) = next_hops.iter_mut().find(|it| it.is_up) {
-            first.is_selected = users(&first.path)
-                .iter()
-                .any(|it| best.get(it) == Some(&first.path.route.priority));
+            let (tenants, priority) = (users(&first.path), first.path.route.priority);
+            first.is_selected = tenants.iter().any(|it| best.get(it) == Some(&priority));
         }
     }
     best.values().all(|priority| *priority < u32::MAX)

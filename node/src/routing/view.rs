@@ -85,11 +85,8 @@ impl RoutingSnapshot {
                 unresolved: before.unresolved_routes.clone(),
             }
         } else {
-            routing::add_dependent_routes(
-                &intent.configured_routes.fib,
-                &learnt,
-                &router.dependent_routes,
-            )
+            let configured = &intent.configured_routes.fib;
+            routing::add_dependent_routes(configured, &learnt, &router.dependent_routes)
         };
         let stack = here.map(|here| StackView {
             socket_directory: router.socket_directory().to_owned(),
@@ -106,12 +103,10 @@ impl RoutingSnapshot {
         let missing = needed.and_then(|it| router.frr_installation.check(it, now).err());
         let has_routes = stack.as_ref().is_some_and(|stack| stack.has_routes(intent));
         let is_ready = missing.is_none() && (has_routes || router.runs_on_active_only());
-        let faults = match missing {
-            Some(program) => vec![RoutingFault::MissingProgram(program.to_string())],
-            None => here
-                .zip(stack.as_ref())
-                .map(|(here, stack)| stack.faults(here, now))
-                .unwrap_or_default(),
+        let faults = match (missing, here, &stack) {
+            (Some(program), ..) => vec![RoutingFault::MissingProgram(program.to_string())],
+            (None, Some(here), Some(stack)) => stack.faults(here, now),
+            (None, ..) => Vec::new(),
         };
         Self {
             intent: Arc::clone(intent),
@@ -165,9 +160,8 @@ impl StackView {
         }
         let daemons = self.status.daemons.iter().filter_map(|(daemon, state)| {
             let (_, why) = state.last_failure.as_ref()?;
-            let is_well = state
-                .running
-                .is_some_and(|(_, since)| now.saturating_since(since) > DAEMON_RECOVERED_AFTER);
+            let uptime = state.running.map(|(_, since)| now.saturating_since(since));
+            let is_well = uptime > Some(DAEMON_RECOVERED_AFTER);
             (!is_well).then(|| RoutingFault::Daemon(format!("{daemon} {why}")))
         });
         // The daemons are polled in turn, so a hung one delays the answers of all.

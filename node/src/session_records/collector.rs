@@ -72,9 +72,8 @@ impl Collector {
         origin: &RecordOrigin,
         clock: Clock,
     ) {
-        while let Some(first) = records
-            .first()
-            .filter(|_| self.queue_bytes < MAX_QUEUE_BYTES)
+        while let Some(first) = records.first()
+            && self.queue_bytes < MAX_QUEUE_BYTES
         {
             let sequence = self.total_records();
             let (mut bytes, count) = match self.settings.format {
@@ -113,10 +112,8 @@ impl Collector {
             return;
         }
         if let Err(error) = self.try_send(origin, clock) {
-            let unconfirmed = self
-                .connection
-                .take()
-                .map_or(0, |it| it.unconfirmed_count());
+            let connection = self.connection.take();
+            let unconfirmed = connection.map_or(0, |it| it.unconfirmed_count());
             self.sent -= unconfirmed;
             self.lost += unconfirmed;
             (self.retry_at, self.next_templates_at) =
@@ -135,10 +132,8 @@ impl Collector {
 
     fn try_send(&mut self, origin: &RecordOrigin, clock: Clock) -> io::Result<()> {
         let (now, is_stream) = (clock.now(), self.uses_tcp());
-        let sequence = self
-            .queue
-            .front()
-            .map_or(self.total_records(), |it| it.sequence);
+        let oldest = self.queue.front();
+        let sequence = oldest.map_or(self.total_records(), |it| it.sequence);
         let connection = self.connection.take().map_or_else(
             || CollectorConnection::open(self.settings.address, self.settings.transport),
             Ok,

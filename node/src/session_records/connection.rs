@@ -64,12 +64,9 @@ impl CollectorConnection {
             Err(error) if error.kind() != ErrorKind::WouldBlock => return Err(error),
             Ok(_) | Err(_) => {}
         }
-        while self
-            .unconfirmed_records
-            .front()
-            .is_some_and(|it| it.0 <= now)
-        {
-            self.unconfirmed_records.pop_front();
+        let unconfirmed = &mut self.unconfirmed_records;
+        while unconfirmed.front().is_some_and(|it| it.0 <= now) {
+            unconfirmed.pop_front();
             self.is_working = true;
         }
         Ok(())
@@ -88,12 +85,11 @@ impl CollectorConnection {
             return Ok(false);
         }
         self.written_bytes = 0;
-        let until = now
-            + if self.is_stream {
-                2 * TCP_USER_TIMEOUT
-            } else {
-                UDP_ERROR_WINDOW
-            };
+        let until = if self.is_stream {
+            now + 2 * TCP_USER_TIMEOUT
+        } else {
+            now + UDP_ERROR_WINDOW
+        };
         match self.unconfirmed_records.back_mut() {
             Some((last, count)) if *last == until => *count += records,
             Some(_) | None => self.unconfirmed_records.push_back((until, records)),
@@ -103,9 +99,6 @@ impl CollectorConnection {
 
     /// The number of sent records that may not have arrived if the connection fails now.
     pub(super) fn unconfirmed_count(&self) -> u64 {
-        self.unconfirmed_records
-            .iter()
-            .map(|(_, records)| records)
-            .sum()
+        self.unconfirmed_records.iter().map(|it| it.1).sum()
     }
 }

@@ -91,10 +91,8 @@ fn for_each_field(
     if let Some(id) = &record.session {
         field(["id", "tandem.session.id"], FieldValue::Text(id));
         let start = rfc3339_timestamp(record.opened_unix_ms);
-        field(
-            ["start", "tandem.session.start_time"],
-            FieldValue::Text(&start),
-        );
+        let keys = ["start", "tandem.session.start_time"];
+        field(keys, FieldValue::Text(&start));
     }
     for_each_flow_field(record, &mut field);
     let ingress = origin.interface_names.get(&record.ingress);
@@ -111,16 +109,16 @@ fn for_each_field(
     }
     match &record.event {
         FlowEvent::Start | FlowEvent::Takeover => {}
-        FlowEvent::End(why, [forward, reverse]) => {
+        FlowEvent::End(why, [forward, reply]) => {
             field(REASON_KEYS, FieldValue::Text(&why.as_str()));
             for (keys, count) in [
                 (["packets", "tandem.session.packets"], forward.packets),
                 (["bytes", "tandem.session.bytes"], forward.bytes),
                 (
                     ["reply_packets", "tandem.session.reply_packets"],
-                    reverse.packets,
+                    reply.packets,
                 ),
-                (["reply_bytes", "tandem.session.reply_bytes"], reverse.bytes),
+                (["reply_bytes", "tandem.session.reply_bytes"], reply.bytes),
             ] {
                 field(keys, FieldValue::Number(count));
             }
@@ -140,32 +138,22 @@ fn for_each_flow_field(
 ) {
     let (key, nat) = (record.key, record.translated);
     let protocol = key.protocol.to_string().to_ascii_lowercase();
-    field(
-        ["protocol", "network.transport"],
-        FieldValue::Text(&protocol),
-    );
+    let keys = ["protocol", "network.transport"];
+    field(keys, FieldValue::Text(&protocol));
     let mut endpoint = |address, port, it: types::Endpoint| {
         field(address, FieldValue::Text(&it.ip));
         field(port, FieldValue::Number(it.port.into()));
     };
     endpoint(["src", "source.address"], ["sport", "source.port"], key.src);
-    endpoint(
-        ["dst", "destination.address"],
-        ["dport", "destination.port"],
-        key.dst,
-    );
+    let address = ["dst", "destination.address"];
+    endpoint(address, ["dport", "destination.port"], key.dst);
     if nat.src != key.src {
-        endpoint(
-            ["nat_src", "tandem.nat.source.address"],
-            ["nat_sport", "tandem.nat.source.port"],
-            nat.src,
-        );
+        let address = ["nat_src", "tandem.nat.source.address"];
+        endpoint(address, ["nat_sport", "tandem.nat.source.port"], nat.src);
     }
     if nat.dst != key.dst {
-        endpoint(
-            ["nat_dst", "tandem.nat.destination.address"],
-            ["nat_dport", "tandem.nat.destination.port"],
-            nat.dst,
-        );
+        let address = ["nat_dst", "tandem.nat.destination.address"];
+        let port = ["nat_dport", "tandem.nat.destination.port"];
+        endpoint(address, port, nat.dst);
     }
 }

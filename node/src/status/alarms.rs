@@ -39,7 +39,7 @@ pub(crate) fn answer_alarms(
     })
 }
 
-/// The number of active alarms that are not shelved.
+/// The number of active alarms that are not shelved (hidden by a configured rule).
 pub(crate) fn alarm_count(ctx: &NodeView) -> u32 {
     let all = active_alarms(ctx);
     let shown = all.iter().filter(|(_, it)| it.shelved.is_none());
@@ -58,14 +58,11 @@ pub(crate) fn answer_events(
             reason: "reading the audit trail requires config-read".to_owned(),
         });
     }
-    let (journal, valid) = (
-        Arc::clone(&ctx.records.snapshot.get().view),
-        ctx.valid_config(),
-    );
+    let journal = Arc::clone(&ctx.records.snapshot.get().view);
+    let valid = ctx.valid_config();
     let shelves = shelving_rules(ctx, &valid);
-    let from = filter
-        .since_ms
-        .map_or(0, |ms| ctx.clock.unix_millis().saturating_sub(ms));
+    let since_ms = filter.since_ms;
+    let from = since_ms.map_or(0, |ms| ctx.clock.unix_millis().saturating_sub(ms));
     let is_wanted = |it: &&alarms::Event| {
         let may_read = with_audit || !matches!(it.topic, Topic::Audit | Topic::Config);
         may_read && it.unix_ms >= from && topic.is_none_or(|topic| topic == it.topic.as_str())
@@ -89,6 +86,7 @@ pub(crate) fn event_row(
     shelves: Option<&AlarmShelves<'_>>,
 ) -> Event {
     let key = it.alarm.as_ref().map(|(_, key)| key);
+    let definition = key.map(|key| AlarmDefinition::for_kind(&key.kind));
     Event {
         sequence: it.sequence,
         node: it.node.clone(),
@@ -100,12 +98,7 @@ pub(crate) fn event_row(
         message: it.message.clone(),
         change: it.alarm.as_ref().map(|(change, _)| (*change).to_owned()),
         source: key.map(|key| alarm_source(ctx, key)),
-        category: key.map(|key| {
-            AlarmDefinition::for_kind(&key.kind)
-                .category
-                .as_str()
-                .to_owned()
-        }),
+        category: definition.map(|it| it.category.as_str().to_owned()),
         shelved: key.and_then(|key| shelves?.shelving_reason(key, &it.message)),
     }
 }
@@ -119,18 +112,16 @@ pub(crate) fn active_alarms(ctx: &NodeView) -> Vec<(AlarmKey, Alarm)> {
     let (snapshot, valid) = (ctx.records.snapshot.cloned(), ctx.valid_config());
     let shelves = shelving_rules(ctx, &valid);
     let mut all: Vec<_> = snapshot.view.alarms.iter().collect();
-    all.sort_by_key(|(key, it)| {
-        (
-            Reverse(AlarmDefinition::for_kind(&key.kind).severity),
-            it.number,
-        )
-    });
+    let severity = |key: &AlarmKey| AlarmDefinition::for_kind(&key.kind).severity;
+    all.sort_by_key(|(key, it)| (Reverse(severity(key)), it.number));
     let row = |(key, alarm): (&AlarmKey, &alarms::Alarm)| {
         let definition = AlarmDefinition::for_kind(&key.kind);
         // Prefer the condition's current message to the one that raised the alarm.
         let found = snapshot.conditions.iter().find(|it| it.key == *key);
         let message = found.map_or(&alarm.message, |it| &it.message);
         let (acknowledged_by, comment) = alarm.acknowledgement.clone().unzip();
+        let next_step = found.and_then(|it| it.next_step.as_deref());
+        let shelves = shelves.as_ref();
         let row = Alarm {
             id: alarm_id(ctx, &alarm.raised_by, alarm.number),
             at_unix_ms: alarm.unix_ms,
@@ -141,17 +132,12 @@ pub(crate) fn active_alarms(ctx: &NodeView) -> Vec<(AlarmKey, Alarm)> {
             message: message.clone(),
             cause: definition.cause.to_owned(),
             impact: definition.impact.to_owned(),
-            next_step: found
-                .and_then(|it| it.next_step.as_deref())
-                .unwrap_or(definition.next_step)
-                .to_owned(),
+            next_step: next_step.unwrap_or(definition.next_step).to_owned(),
             seen_by: alarm.reporting_nodes.iter().cloned().collect(),
             acknowledged_by,
             caused_by: None,
             comment: comment.unwrap_or_default(),
-            shelved: shelves
-                .as_ref()
-                .and_then(|it| it.shelving_reason(key, &alarm.message)),
+            shelved: shelves.and_then(|it| it.shelving_reason(key, &alarm.message)),
         };
         (key.clone(), row)
     };
@@ -184,9 +170,8 @@ pub(crate) fn find_alarm<'a>(
     all: &'a [(AlarmKey, Alarm)],
     id: &str,
 ) -> Result<&'a (AlarmKey, Alarm), ApiError> {
-    let mut found = all
-        .iter()
-        .filter(|(_, it)| it.id == id || it.id.rsplit(':').next() == Some(id));
+    let has_id = |it: &Alarm| it.id == id || it.id.rsplit(':').next() == Some(id);
+    let mut found = all.iter().filter(|(_, it)| has_id(it));
     match (found.next(), found.next()) {
         (Some(one), None) => Ok(one),
         (Some(one), Some(other)) => Err(refused(&format!(

@@ -22,7 +22,7 @@ impl Query for ShowClusterRequest {
             ],
             quorum: quorum_view(ctx),
             survivals: forced_quorum_rows(ctx, &committed),
-            candidates: candidate_rows(ctx, &committed),
+            candidates: superseded_config_rows(ctx, &committed),
             ..ClusterReply::default()
         })
     }
@@ -50,35 +50,32 @@ fn forced_quorum_rows(ctx: &NodeView, committed: &ControlState) -> Vec<Survival>
     let superseded = committed.superseded_forced_quorums().iter();
     let mut all: Vec<_> = won.chain(superseded.map(|it| (it, true))).collect();
     all.sort_by_key(|(it, _)| it.at_unix_ms);
-    all.into_iter()
-        .map(|(it, gave_way)| Survival {
-            generation: it.cluster_generation.generation,
-            founder: ctx.identity.name(it.cluster_generation.bootstrap_node),
-            reason: it.reason.to_string(),
-            by: it.requested_by.clone(),
-            at_unix_ms: it.at_unix_ms,
-            revision: it.revision.0,
-            gave_way,
-        })
-        .collect()
+    let rows = all.into_iter().map(|(it, gave_way)| Survival {
+        generation: it.cluster_generation.generation,
+        founder: ctx.identity.name(it.cluster_generation.bootstrap_node),
+        reason: it.reason.to_string(),
+        by: it.requested_by.clone(),
+        at_unix_ms: it.at_unix_ms,
+        revision: it.revision.0,
+        gave_way,
+    });
+    rows.collect()
 }
 
-fn candidate_rows(ctx: &NodeView, committed: &ControlState) -> Vec<Candidate> {
+fn superseded_config_rows(ctx: &NodeView, committed: &ControlState) -> Vec<Candidate> {
     let mut candidates: Vec<_> = committed.candidates().iter().collect();
     // Sort by revision: by name, 10 would come before 9.
     candidates.sort_by_key(|(_, candidate)| (candidate.node, candidate.record.revision));
-    candidates
-        .into_iter()
-        .map(|(name, candidate)| Candidate {
-            name: name.to_string(),
-            revision: candidate.record.revision.0,
-            author: candidate.record.author.clone(),
-            at_unix_ms: candidate.record.at_unix_ms,
-            held_by: ctx.identity.name(candidate.node),
-            lineage: candidate.cluster_generation.to_string(),
-            text_bytes: candidate.record.text.len().to_string(),
-        })
-        .collect()
+    let rows = candidates.into_iter().map(|(name, candidate)| Candidate {
+        name: name.to_string(),
+        revision: candidate.record.revision.0,
+        author: candidate.record.author.clone(),
+        at_unix_ms: candidate.record.at_unix_ms,
+        held_by: ctx.identity.name(candidate.node),
+        lineage: candidate.cluster_generation.to_string(),
+        text_bytes: candidate.record.text.len().to_string(),
+    });
+    rows.collect()
 }
 
 fn raft_member_row(member: &MemberStatus) -> RaftMember {

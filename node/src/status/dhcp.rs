@@ -39,16 +39,14 @@ impl Query for ShowDhcpRequest {
         let servers = plan.servers.keys().map(|it| interface(it, "server"));
         let relays = plan.relays.keys().map(|it| interface(it, "relay"));
         let clients = plan.clients.keys().map(|it| interface(it, "client"));
+        let client =
+            |(giid, it): (&Giid, &ClientStatus)| client_row(plan.interface_name(*giid), it);
         Ok(DhcpReply {
             replicated: status.is_synchronized,
             faults: ctx.dhcp.faults().into_iter().map(|it| it.message).collect(),
             resolvers: plan.resolvers.iter().map(ToString::to_string).collect(),
             interfaces: servers.chain(relays).chain(clients).collect(),
-            clients: status
-                .clients
-                .iter()
-                .map(|(giid, it)| client_row(plan.interface_name(*giid), it))
-                .collect(),
+            clients: status.clients.iter().map(client).collect(),
             leases: granted.into_iter().map(|it| lease_row(&plan, it)).collect(),
             ..DhcpReply::default()
         })
@@ -68,11 +66,8 @@ fn client_row(interface: String, status: &ClientStatus) -> DhcpClient {
 }
 
 fn lease_row(plan: &Plan, lease: GrantedLease) -> DhcpLease {
-    let octets: Vec<_> = lease
-        .client_id
-        .iter()
-        .map(|it| format!("{it:02x}"))
-        .collect();
+    let octets = lease.client_id.iter();
+    let octets: Vec<_> = octets.map(|it| format!("{it:02x}")).collect();
     let server = plan.servers.get(&lease.interface);
     let is_static = server.is_some_and(|it| it.assignments.contains_key(&lease.address));
     let kind = match (lease.is_declined, is_static) {

@@ -31,14 +31,8 @@ impl Query for ShowHaDriftRequest {
             let row = comparison_row(ctx, (here, tables), &peer.equality, None, peer.received_at);
             reply.comparisons.push(row);
             let flows = [&peer.report.outbound, &peer.report.inbound];
-            add_audit_rows(
-                ctx,
-                &mut reply,
-                name,
-                &peer.report.drift,
-                flows,
-                peer.received_at,
-            );
+            let drift = &peer.report.drift;
+            add_audit_rows(ctx, &mut reply, name, drift, flows, peer.received_at);
         }
         Ok(reply)
     }

@@ -12,17 +12,12 @@ use types::Name;
 use super::ha::failed_checks;
 use super::redundancy::group_interfaces;
 use super::{NodeView, Query};
-use crate::plan;
 use crate::probe::ProbeDestination;
 
 impl Query for ShowHaExplainRequest {
     async fn answer(self, ctx: &NodeView) -> Result<HaExplainReply, ApiError> {
-        let peer = ctx
-            .health
-            .get()
-            .pair
-            .as_ref()
-            .and_then(|facts| facts.peer.clone());
+        let pair = ctx.health.get().pair.clone();
+        let peer = pair.as_ref().and_then(|it| it.peer.as_ref());
         let answers_on = if peer.is_some_and(|peer| !peer.has_heartbeats) {
             find_device_to_peer(ctx).await
         } else {
@@ -48,9 +43,8 @@ fn consequence_rows(
     peer_replies_on: Option<&Name>,
 ) -> Result<Vec<HaConsequence>, ApiError> {
     let missing = "shared interface, and therefore no failover target";
-    ctx.roles
-        .first()
-        .ok_or(ApiError::NotYetAvailable { missing })?;
+    let first = ctx.roles.first();
+    first.ok_or(ApiError::NotYetAvailable { missing })?;
     let verdict = ctx.health.cloned();
     let missing = "verdict";
     let pair = verdict.pair.ok_or(ApiError::NotYetAvailable { missing })?;
@@ -70,12 +64,8 @@ fn consequence_rows(
             interfaces: &interfaces,
             timers: failover_timers(&status),
         });
-        let is_between = |outcome: &Consequence| {
-            matches!(
-                outcome.component,
-                Component::HaLink(_) | Component::Witness(_)
-            )
-        };
+        let is_between =
+            |it: &Consequence| matches!(it.component, Component::HaLink(_) | Component::Witness(_));
         let (shared, own): (Vec<_>, Vec<_>) = consequences.into_iter().partition(is_between);
         let row = |it| consequence_row(it, ctx.roles.display_label(role));
         all.extend(own.into_iter().map(row));
@@ -88,10 +78,10 @@ fn consequence_rows(
     Ok(all)
 }
 
-/// Probes the peer's utility addresses on the shared interfaces, and returns the first device on which it replies.
+/// Probes the peer's own addresses on the shared interfaces, and returns the first device on which it replies.
 async fn find_device_to_peer(ctx: &NodeView) -> Option<Name> {
     let valid = ctx.running_config.get().valid.clone();
-    let (router, node) = plan::locate(&valid, &ctx.identity.router, &ctx.identity.node).ok()?;
+    let (router, node) = ctx.identity.locate(&valid).ok()?;
     let peer = router.node(ctx.identity.peer()?.name.as_str())?;
     let clock = ctx.clock;
     let ask = |(device, neighbour): (Name, ProbeDestination)| {

@@ -13,7 +13,6 @@ use proto::ops::{FirewallEntry, FirewallReply, FirewallSet};
 use session::Policy;
 
 use super::NodeView;
-use crate::plan;
 
 /// The maximum number of entries in each list of a `show firewall` reply.
 const MAX_LIST_ENTRIES: usize = 5_000;
@@ -23,21 +22,16 @@ const MAX_SHOWN_VALUES: usize = 16;
 pub(crate) fn answer_firewall(ctx: &NodeView, limit: usize) -> Result<FirewallReply, ApiError> {
     let (valid, flows) = (ctx.valid_config(), ctx.data_plane.flows());
     let (policy, hits) = (flows.policy(), flows.hits());
-    let located = plan::locate(&valid, &ctx.identity.router, &ctx.identity.node);
-    let (router, node) = located.map_err(ApiError::refused)?;
+    let (router, node) = ctx.identity.locate(&valid).map_err(ApiError::refused)?;
     let firewall = &valid.authority().firewall;
     let mut bound = ListLimiter {
         limit: limit.min(MAX_LIST_ENTRIES),
         omitted: 0,
     };
-    let rules = firewall
-        .rules
-        .iter()
-        .map(|it| rule_entry(it, &policy, &hits));
-    let address_sets = firewall
-        .address_sets
-        .iter()
-        .map(|it| address_set_row(ctx, it));
+    let rules = firewall.rules.iter();
+    let rules = rules.map(|it| rule_entry(it, &policy, &hits));
+    let address_sets = firewall.address_sets.iter();
+    let address_sets = address_sets.map(|it| address_set_row(ctx, it));
     let groups = services::in_match_order(valid.authority(), router, node);
     let services = groups
         .iter()
@@ -53,9 +47,8 @@ pub(crate) fn answer_firewall(ctx: &NodeView, limit: usize) -> Result<FirewallRe
     };
     // The limit never hides a default.
     reply.router_policy.push(router::default_entry());
-    reply
-        .service_policy
-        .push(match_any_entry("default", "default", "drop"));
+    let default = match_any_entry("default", "default", "drop");
+    reply.service_policy.push(default);
     Ok(reply)
 }
 
@@ -104,14 +97,12 @@ fn rule_entry(rule: &FirewallRule, policy: &Policy, hits: &PolicyHits) -> Firewa
         RateScope::Rule => format!("rate-limit {rate}/s"),
         RateScope::Source => format!("rate-limit {rate}/s per source"),
     });
+    let limited_label = rule.rate_limit.and(label);
     let log = rule.log.then(|| "log".to_owned());
     let base = match_any_entry("rule", &rule.number.to_string(), action);
     FirewallEntry {
         hits: label.map(|it| hits.of_rule(it)),
-        rate_limited: rule
-            .rate_limit
-            .and(label)
-            .map(|it| hits.rate_limit_drops(it)),
+        rate_limited: limited_label.map(|it| hits.rate_limit_drops(it)),
         options: log.into_iter().chain(limit).collect(),
         description: rule.description.clone(),
         ..with_conditions(base, &rule.conditions)

@@ -17,15 +17,13 @@ impl Query for ShowRecentDropsRequest {
         let filter = DropFilter::try_from(&self).map_err(ApiError::invalid)?;
         let mut all = ctx.data_plane.flows().recent_drops();
         // Hide multicast drops by default: every link has a steady stream of broadcasts and membership reports.
-        if filter.reason.is_none() {
-            all.retain(|it| it.reason != DropReason::Multicast);
+        match filter.reason {
+            Some(reason) => all.retain(|it| it.reason == reason),
+            None => all.retain(|it| it.reason != DropReason::Multicast),
         }
-        all.retain(|it| {
-            filter.reason.is_none_or(|reason| reason == it.reason)
-                && filter
-                    .address
-                    .is_none_or(|ip| [it.key.src.ip, it.key.dst.ip].contains(&ip))
-        });
+        if let Some(ip) = filter.address {
+            all.retain(|it| [it.key.src.ip, it.key.dst.ip].contains(&ip));
+        }
         let mut names = std::collections::BTreeMap::new();
         let drops = all.iter().take(filter.limit).map(|it| RecentDrop {
             last_unix_ms: it.unix_ms,
@@ -64,24 +62,19 @@ impl Query for ShowServicesRequest {
             let names = service.interfaces.iter();
             let interfaces = names.map(|it| format!("interface {it}"));
             let addresses = service.addresses.iter().map(ToString::to_string);
+            let senders = service.multicast_senders.iter();
+            let rule_hits = rules.iter().map(|it| RuleHits {
+                rule: it.text.to_string(),
+                hits: hits.of_rule(it),
+            });
             ServiceHits {
                 name: name.to_owned(),
                 addresses: addresses.chain(interfaces).collect(),
                 transports: service.transports.iter().map(transport_text).collect(),
                 allowed: sum(true),
                 denied: sum(false),
-                multicast_senders: service
-                    .multicast_senders
-                    .iter()
-                    .map(sender_rule_text)
-                    .collect(),
-                rules: rules
-                    .iter()
-                    .map(|it| RuleHits {
-                        rule: it.text.to_string(),
-                        hits: hits.of_rule(it),
-                    })
-                    .collect(),
+                multicast_senders: senders.map(sender_rule_text).collect(),
+                rules: rule_hits.collect(),
             }
         };
         let services = valid.authority().services.iter();
@@ -100,9 +93,8 @@ fn sender_rule_text(rule: &AccessPolicy) -> String {
         Permission::Deny => "deny",
     };
     let tenant = rule.source.tenant.iter().map(ToString::to_string);
-    let source: Vec<_> = tenant
-        .chain(rule.source.prefix.map(|it| it.to_string()))
-        .collect();
+    let prefix = rule.source.prefix.map(|it| it.to_string());
+    let source: Vec<_> = tenant.chain(prefix).collect();
     format!("{permission} {}", source.join("@"))
 }
 
@@ -110,9 +102,9 @@ impl Query for ShowTenantsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<TenantsReply, ApiError> {
         let filter = &NameFilter::new(self.limit, self.name);
         let (valid, hits) = (ctx.valid_config(), ctx.data_plane.flows().hits());
-        let located = plan::locate(&valid, &ctx.identity.router, &ctx.identity.node);
+        let located = ctx.identity.locate(&valid);
         let nodes = located.iter().map(|(_, node)| *node);
-        let interfaces: Vec<_> = nodes.flat_map(plan::all_network_interfaces).collect();
+        let interfaces: Vec<_> = nodes.flat_map(plan::network_interfaces).collect();
         let tenants = valid.authority().tenants.iter();
         let tenants = tenants.map(|it| (it.name.as_str(), Some(it)));
         let all = filter_by_name("tenant", tenants.chain([("<global>", None)]), filter)?;
@@ -161,9 +153,8 @@ fn filter_by_name<'a, T>(
     filter: &NameFilter,
 ) -> Result<Vec<(&'a str, T)>, ApiError> {
     let wanted = filter.name.as_deref();
-    let mut all: Vec<_> = all
-        .filter(|(name, _)| wanted.is_none_or(|it| it == *name))
-        .collect();
+    let matching = all.filter(|(name, _)| wanted.is_none_or(|it| it == *name));
+    let mut all: Vec<_> = matching.collect();
     all.sort_by_key(|(name, _)| *name);
     match wanted {
         Some(name) if all.is_empty() => {
@@ -193,8 +184,7 @@ fn transport_text(transport: &Transport) -> String {
 impl Query for ShowDropsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<DropsReply, ApiError> {
         let drops = ctx.data_plane.status().drops().into_iter();
-        Ok(ops::view::drops_reply(
-            drops.map(|it| (it.reason, it.count)),
-        ))
+        let counts = drops.map(|it| (it.reason, it.count));
+        Ok(ops::view::drops_reply(counts))
     }
 }

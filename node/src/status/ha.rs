@@ -107,9 +107,7 @@ pub(crate) fn failed_checks(ctx: &NodeView, failed: Vec<CheckFailure>) -> Vec<Fa
 fn storage_status(ctx: &NodeView) -> Option<HaStorage> {
     let health = ctx.cluster.control.storage_health();
     let room = health.headroom?;
-    let waiting = health
-        .blocked_write
-        .map(|full| ctx.clock.now() - full.since);
+    let waiting = health.blocked_write.map(|it| ctx.clock.now() - it.since);
     Some(HaStorage {
         free_bytes: room.free_bytes,
         total_bytes: room.total_bytes,
@@ -130,13 +128,11 @@ fn peer_status(
     let peer = ctx.identity.peer()?;
     let mut received = statuses.iter().filter_map(|status| status.peer);
     let epoch = received.clone().map(|peer| peer.epoch).max();
-    let active = received
-        .clone()
-        .find(|peer| peer.state == PeerState::Active);
+    let active = received.clone().find(|it| it.state == PeerState::Active);
     let received = active.or_else(|| received.next());
     let control = ctx.cluster.control.status();
     let state = ctx.cluster.state.status();
-    let heard_ago = [&control, &state]
+    let last_seen_ago = [&control, &state]
         .into_iter()
         .filter_map(|status| status.member(peer.id)?.last_seen_ago)
         .min();
@@ -161,7 +157,7 @@ fn peer_status(
         }),
         last_takeover_unix_ms,
         epoch: epoch.map(|epoch| epoch.to_string()),
-        last_heard_ms: heard_ago.map(millis),
+        last_heard_ms: last_seen_ago.map(millis),
     })
 }
 
@@ -182,12 +178,8 @@ fn ha_group_row(ctx: &NodeView, role: &GroupRole) -> HaGroup {
 fn failover_rows(ctx: &NodeView) -> Vec<proto::ops::Failover> {
     let mut all = Vec::new();
     for (role, timelines) in ctx.roles.iter().zip(&ctx.timelines) {
-        let to_row = |it: &Failover| {
-            (
-                it.decided,
-                failover_row(ctx, it, ctx.roles.display_label(role)),
-            )
-        };
+        let group = ctx.roles.display_label(role);
+        let to_row = |it: &Failover| (it.decided, failover_row(ctx, it, group.clone()));
         all.extend(timelines.get().failovers().map(to_row));
     }
     all.sort_by_key(|(decided, _)| *decided);

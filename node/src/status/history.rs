@@ -83,25 +83,23 @@ fn role_change_row(
 /// its group's preceding takeover.
 fn sort_by_time<'a>(by_epoch: impl Iterator<Item = &'a RoleChange>) -> Vec<&'a RoleChange> {
     let mut last_taken = BTreeMap::new();
-    let mut timed: Vec<_> = by_epoch
-        .map(|change| {
-            let taken_at = last_taken.entry(&change.group).or_default();
-            let at = change.at_unix_ms.max(*taken_at);
-            if change.takeover.is_some() {
-                *taken_at = at;
-            }
-            (at, change)
-        })
-        .collect();
+    let timed = by_epoch.map(|change| {
+        let taken_at = last_taken.entry(&change.group).or_default();
+        let at = change.at_unix_ms.max(*taken_at);
+        if change.takeover.is_some() {
+            *taken_at = at;
+        }
+        (at, change)
+    });
+    let mut timed: Vec<_> = timed.collect();
     timed.sort_by_key(|(at, _)| *at);
     timed.into_iter().map(|(_, change)| change).collect()
 }
 
 /// Builds the report of one takeover from the records of the new and the previous active node.
 fn takeover_report(taken: &RoleChange, own: TakeoverPhases, state: &ControlState) -> Takeover {
-    let impact = state
-        .failover_impacts()
-        .for_takeover(&taken.group, taken.epoch);
+    let (group, epoch) = (&taken.group, taken.epoch);
+    let impact = state.failover_impacts().for_takeover(group, epoch);
     let clock_ahead_us = impact.and_then(|record| record.clock_ahead_us);
     let mut earlier = state.role_changes().iter().rev();
     let before = earlier.find(|other| other.group == taken.group && other.epoch < taken.epoch);
@@ -111,16 +109,15 @@ fn takeover_report(taken: &RoleChange, own: TakeoverPhases, state: &ControlState
         let apart_ms = i128::from(left) - i128::from(taken.at_unix_ms);
         i64::try_from(apart_ms * 1_000 - i128::from(ahead)).ok()
     };
-    let back = state.convergences().for_takeover(&taken.group, taken.epoch);
+    let convergences = state.convergences().for_takeover(group, epoch);
+    let sweeps = convergences.map(|it| super::routing::takeover_sweep_row(it, taken.at_unix_ms));
     Takeover {
         lost: impact.map(|record| LostSessions {
             not_replicated: record.lost_sessions.not_replicated,
             no_room: record.lost_sessions.table_full,
             port_collision: record.lost_sessions.port_collision,
         }),
-        routing: back
-            .map(|record| super::routing::takeover_sweep_row(record, taken.at_unix_ms))
-            .collect(),
+        routing: sweeps.collect(),
         clock_ahead_us,
         left_unix_ms,
         left_after_us: left_unix_ms.zip(clock_ahead_us).and_then(after),
@@ -131,9 +128,8 @@ fn takeover_report(taken: &RoleChange, own: TakeoverPhases, state: &ControlState
 /// Converts the phase times of a takeover into offsets from the previous active node's last message, or else from the
 /// detection of its loss, as `show ha` prints them.
 fn phase_offsets(phases: TakeoverPhases) -> Takeover {
-    let decided = phases
-        .since_last_seen_us
-        .unwrap_or(phases.since_detection_us);
+    let since_last_seen = phases.since_last_seen_us;
+    let decided = since_last_seen.unwrap_or(phases.since_detection_us);
     Takeover {
         detected_us: decided.saturating_sub(phases.since_detection_us),
         decided_us: decided,

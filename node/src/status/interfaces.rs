@@ -6,10 +6,8 @@ use ops::ApiError;
 use proto::ops::{
     Interface, InterfacesReply, NeighborsReply, ShowInterfacesRequest, ShowNeighborsRequest,
 };
-use types::InterfaceAddress;
 
 use super::{NodeView, Query};
-use crate::plan;
 
 impl Query for ShowInterfacesRequest {
     async fn answer(self, ctx: &NodeView) -> Result<InterfacesReply, ApiError> {
@@ -34,10 +32,8 @@ fn interface_row(ctx: &NodeView, status: &InterfaceStatus) -> Interface {
         InterfaceRole::Standby => "vrrp-standby",
         InterfaceRole::ServingPeer => "vrrp-standby, lent",
     };
-    let groups = ctx.roles.statuses();
-    let is_isolated = groups
-        .iter()
-        .any(|it| it.link_checks.is_isolated(status.giid));
+    let (groups, giid) = (ctx.roles.statuses(), status.giid);
+    let is_isolated = groups.iter().any(|it| it.link_checks.is_isolated(giid));
     let answers_virtually = matches!(status.role, InterfaceRole::Active | InterfaceRole::ViaPeer);
     let virtual_mac = status.virtual_mac.filter(|_| answers_virtually);
     let mac = virtual_mac.unwrap_or(status.mac);
@@ -62,10 +58,7 @@ fn interface_row(ctx: &NodeView, status: &InterfaceStatus) -> Interface {
         oper: up_or_down(status.link.oper_up),
         redundancy: [redundancy, if is_isolated { ", isolated" } else { "" }].concat(),
         mac: mac.to_string(),
-        addresses: addresses
-            .iter()
-            .map(|it| address_text(&it.interface))
-            .collect(),
+        addresses: addresses.iter().map(address_text).collect(),
         port: status.receive_backend.to_owned(),
         port_reason: status.backend_reason.clone(),
         rx_packets: status.traffic.rx_packets,
@@ -82,7 +75,7 @@ fn configured_addresses(
     status: &InterfaceStatus,
 ) -> Option<(String, Vec<Address>)> {
     let valid = ctx.valid_config();
-    let (_, node) = plan::locate(&valid, &ctx.identity.router, &ctx.identity.node).ok()?;
+    let (_, node) = ctx.identity.locate(&valid).ok()?;
     node.device_interfaces.iter().find_map(|device| {
         let mut networks = device.network_interfaces.iter();
         let interface = networks.find(|it| it.giid == status.giid)?;
@@ -90,7 +83,8 @@ fn configured_addresses(
     })
 }
 
-fn address_text(address: &InterfaceAddress) -> String {
+fn address_text(configured: &Address) -> String {
+    let address = configured.interface;
     let (ip, prefix_len) = (address.ip, address.prefix_len);
     match address.utility {
         Some(utility) => format!("{ip}/{prefix_len} (here {utility})"),
@@ -105,8 +99,7 @@ fn up_or_down(up: bool) -> String {
 impl Query for ShowNeighborsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<NeighborsReply, ApiError> {
         let records = ctx.data_plane.status().neighbors();
-        Ok(ops::view::neighbors_reply(records, |it| {
-            ctx.interface_name(it)
-        }))
+        let name = |giid| ctx.interface_name(giid);
+        Ok(ops::view::neighbors_reply(records, name))
     }
 }

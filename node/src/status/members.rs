@@ -18,19 +18,16 @@ impl Query for ShowMembersRequest {
 pub(crate) fn answer_members(ctx: &NodeView) -> MembersReply {
     let (control, state) = (ctx.cluster.control.status(), ctx.cluster.state.status());
     let membership = ctx.cluster.membership.as_ref();
-    let records = membership
-        .map(Membership::member_records)
-        .unwrap_or_default();
+    let records = membership.map_or_else(Vec::new, Membership::member_records);
     let tokens = membership.map(Membership::unused_tokens);
     let ids = control.members.iter().map(|member| member.id);
     let record_of = |id: NodeId| records.iter().find(|record| record.id == id);
+    let members = ids.filter_map(|id| member_row(id, (&control, &state), record_of(id)));
     MembersReply {
         cluster: ctx.cluster.id().to_owned(),
         managed: !records.is_empty(),
         tokens: token_rows(ctx, tokens.unwrap_or_default()),
-        members: ids
-            .filter_map(|id| member_row(id, (&control, &state), record_of(id)))
-            .collect(),
+        members: members.collect(),
         ..MembersReply::default()
     }
 }

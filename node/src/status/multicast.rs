@@ -15,9 +15,8 @@ use super::{NodeView, Query};
 impl Query for ShowMulticastRequest {
     async fn answer(self, ctx: &NodeView) -> Result<MulticastReply, ApiError> {
         let valid = ctx.valid_config();
-        let pim = valid
-            .router(&ctx.identity.router)
-            .and_then(crate::plan::multicast::pim_settings);
+        let configured = valid.router(&ctx.identity.router);
+        let pim = configured.and_then(crate::plan::multicast::pim_settings);
         let router = ctx.multicast.router();
         let (fresh, stale) = router.pim_states();
         let neighbors = fresh.neighbors.union(&stale.neighbors);
@@ -27,49 +26,46 @@ impl Query for ShowMulticastRequest {
             stale: stale.neighbors.contains(it),
         });
         let points = pim.into_iter().flat_map(|it| &it.rendezvous_points);
+        let points = points.map(|(groups, address)| RendezvousPoint {
+            groups: groups.to_string(),
+            address: address.to_string(),
+        });
         Ok(MulticastReply {
             interfaces: interface_rows(ctx, &router),
             memberships: membership_rows(ctx, &router),
             routes: route_rows(ctx, &router),
             pim_state: router.pim_status().to_owned(),
             pim_neighbors: neighbors.collect(),
-            rendezvous_points: points
-                .map(|(groups, address)| RendezvousPoint {
-                    groups: groups.to_string(),
-                    address: address.to_string(),
-                })
-                .collect(),
+            rendezvous_points: points.collect(),
             ..MulticastReply::default()
         })
     }
 }
 
 fn interface_rows(ctx: &NodeView, router: &Router) -> Vec<MulticastInterface> {
-    let links = router.table().plan.links.iter();
-    links
-        .map(|(link, plan)| {
-            let other = router.queriers().get(link).and_then(Querier::other_querier);
-            let protocol = match (link.1, plan.is_legacy) {
-                (Family::V4, true) => "IGMPv2",
-                (Family::V4, false) => "IGMPv3",
-                (Family::V6, true) => "MLDv1",
-                (Family::V6, false) => "MLDv2",
-            };
-            let role = match (plan.is_upstream, router.is_active(*link), other) {
-                (true, ..) => "upstream",
-                (false, false, _) => "standby",
-                (false, true, Some(_)) => "non-querier",
-                (false, true, None) => "querier",
-            };
-            MulticastInterface {
-                interface: ctx.interface_name(link.0),
-                protocol: protocol.to_owned(),
-                role: role.to_owned(),
-                querier: (!plan.is_upstream)
-                    .then(|| other.unwrap_or(plan.active_sender.ip).to_string()),
-            }
-        })
-        .collect()
+    let rows = router.table().plan.links.iter().map(|(link, plan)| {
+        let other = router.queriers().get(link).and_then(Querier::other_querier);
+        let protocol = match (link.1, plan.is_legacy) {
+            (Family::V4, true) => "IGMPv2",
+            (Family::V4, false) => "IGMPv3",
+            (Family::V6, true) => "MLDv1",
+            (Family::V6, false) => "MLDv2",
+        };
+        let role = match (plan.is_upstream, router.is_active(*link), other) {
+            (true, ..) => "upstream",
+            (false, false, _) => "standby",
+            (false, true, Some(_)) => "non-querier",
+            (false, true, None) => "querier",
+        };
+        MulticastInterface {
+            interface: ctx.interface_name(link.0),
+            protocol: protocol.to_owned(),
+            role: role.to_owned(),
+            querier: (!plan.is_upstream)
+                .then(|| other.unwrap_or(plan.active_sender.ip).to_string()),
+        }
+    });
+    rows.collect()
 }
 
 fn membership_rows(ctx: &NodeView, router: &Router) -> Vec<MulticastMembership> {
@@ -90,20 +86,15 @@ fn membership_rows(ctx: &NodeView, router: &Router) -> Vec<MulticastMembership> 
 fn route_rows(ctx: &NodeView, router: &Router) -> Vec<MulticastRoute> {
     let (table, (_, stale)) = (router.table(), router.pim_states());
     let name = |giid: &Giid| ctx.interface_name(*giid);
-    table
-        .routes
-        .iter()
-        .map(|(channel, route)| MulticastRoute {
-            group: channel.group.to_string(),
-            source: channel.source.map(|it| it.to_string()),
-            service: table
-                .plan
-                .service(channel.group)
-                .map(|it| it.name.to_string()),
-            incoming: route.ingress.map(|it| ctx.interface_name(it)),
-            outgoing: route.egress.iter().map(name).collect(),
-            packets: route.packets.load(Ordering::Relaxed),
-            stale: stale.routes.contains_key(channel),
-        })
-        .collect()
+    let service = |group| table.plan.service(group);
+    let rows = table.routes.iter().map(|(channel, route)| MulticastRoute {
+        group: channel.group.to_string(),
+        source: channel.source.map(|it| it.to_string()),
+        service: service(channel.group).map(|it| it.name.to_string()),
+        incoming: route.ingress.map(|it| ctx.interface_name(it)),
+        outgoing: route.egress.iter().map(name).collect(),
+        packets: route.packets.load(Ordering::Relaxed),
+        stale: stale.routes.contains_key(channel),
+    });
+    rows.collect()
 }

@@ -45,9 +45,8 @@ impl Query for ShowPeersRequest {
 pub(crate) fn answer_peers(ctx: &NodeView) -> PeersReply {
     let (peers, now) = (ctx.data_plane.status().peers(), ctx.clock.now());
     let path = |PathSnapshot { plan, state, .. }: &PathSnapshot| {
-        let status = peers
-            .active_since
-            .map_or("standby", |_| state.status.as_str());
+        let active_since = peers.active_since;
+        let status = active_since.map_or("standby", |_| state.status.as_str());
         let seen_as = state
             .observed_local
             .filter(|it| (it.ip, it.port) != (plan.local, wire::svr::PORT));

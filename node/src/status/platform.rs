@@ -11,7 +11,6 @@ use proto::ops::{
 
 use super::alarms::alarm_count;
 use super::{NodeView, Query};
-use crate::plan;
 use crate::plan::forwarding::{available_cores, worker_count_reason};
 
 impl Query for ShowVersionRequest {
@@ -38,9 +37,8 @@ impl Query for ShowPlatformRequest {
             host_platform(devices.into_values().collect())
         });
         let subsystem = "platform query thread";
-        let machine = query
-            .await
-            .map_err(|_| ApiError::NotRunning { subsystem })?;
+        let machine = query.await;
+        let machine = machine.map_err(|_| ApiError::NotRunning { subsystem })?;
         let cores = available_cores();
         let processors = ctx.data_plane.status().processors().len();
         Ok(PlatformReply {
@@ -76,11 +74,10 @@ fn platform_devices(ctx: &NodeView) -> BTreeMap<String, PlatformDevice> {
 
 fn processor_count_reason(ctx: &NodeView, cores: usize) -> String {
     let running = ctx.running_config.get();
-    let located = plan::locate(&running.valid, &ctx.identity.router, &ctx.identity.node);
-    located.map_or_else(
-        |_| String::new(),
-        |(_, node)| worker_count_reason(node.session_processors, cores),
-    )
+    let Ok((_, node)) = ctx.identity.locate(&running.valid) else {
+        return String::new();
+    };
+    worker_count_reason(node.session_processors, cores)
 }
 
 fn heartbeat_scheduling(ctx: &NodeView) -> String {
@@ -94,9 +91,8 @@ fn host_platform(devices: Vec<PlatformDevice>) -> PlatformReply {
     let memory = read("/proc/meminfo");
     let bytes = |name| {
         let amount = field_value(&memory, name, ':').and_then(|text| text.strip_suffix("kB"));
-        amount
-            .and_then(|amount| amount.trim().parse::<u64>().ok())
-            .map_or(0, |amount| amount * 1024)
+        let kib = amount.and_then(|amount| amount.trim().parse::<u64>().ok());
+        kib.map_or(0, |kib| kib * 1024)
     };
     let release = read("/proc/sys/kernel/osrelease");
     let processor = read("/proc/cpuinfo");

@@ -20,12 +20,10 @@ use crate::redundancy::placement;
 impl Query for ShowRedundancyGroupsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<RedundancyGroupsReply, ApiError> {
         let statuses = ctx.roles.statuses();
+        let groups = statuses.iter().zip(&ctx.placements);
+        let rows = groups.map(|(status, it)| redundancy_group_row(ctx, status, *it.get()));
         Ok(RedundancyGroupsReply {
-            groups: statuses
-                .iter()
-                .zip(&ctx.placements)
-                .map(|(status, placement)| redundancy_group_row(ctx, status, *placement.get()))
-                .collect(),
+            groups: rows.collect(),
             ..RedundancyGroupsReply::default()
         })
     }
@@ -35,10 +33,8 @@ impl Query for ShowRedundancyGroupsRequest {
 pub(crate) fn group_interfaces(ctx: &NodeView, status: &GroupStatus) -> Vec<String> {
     let interfaces = ctx.data_plane.interfaces().list().into_iter();
     let names: BTreeMap<_, _> = interfaces.map(|it| (it.giid, it.name)).collect();
-    status
-        .interfaces()
-        .filter_map(|giid| Some(names.get(&giid)?.to_string()))
-        .collect()
+    let known = status.interfaces().filter_map(|giid| names.get(&giid));
+    known.map(ToString::to_string).collect()
 }
 
 fn redundancy_group_row(
@@ -47,24 +43,18 @@ fn redundancy_group_row(
     placement: placement::PlacementStatus,
 ) -> RedundancyGroup {
     let peer = status.peer.map(|peer| peer_member(ctx, peer));
-    let neighbors = status.neighbors.iter();
+    let nodes = std::iter::once(local_member(ctx, status)).chain(peer);
+    let (neighbors, conditions) = (status.neighbors.iter(), ctx.tracked_conditions.get());
+    let conditions = conditions.iter().filter(|it| it.group == status.group);
     RedundancyGroup {
         name: status.group.to_string(),
         preempt: status.preempt,
         interfaces: group_interfaces(ctx, status),
-        nodes: std::iter::once(local_member(ctx, status))
-            .chain(peer)
-            .collect(),
+        nodes: nodes.collect(),
         revert_policy: placement.policy.to_string(),
         placement: placement.next_action.to_string(),
         tracked: neighbors.map(|it| tracked_neighbor_row(ctx, it)).collect(),
-        conditions: ctx
-            .tracked_conditions
-            .get()
-            .iter()
-            .filter(|it| it.group == status.group)
-            .map(condition_row)
-            .collect(),
+        conditions: conditions.map(condition_row).collect(),
     }
 }
 

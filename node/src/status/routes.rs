@@ -2,6 +2,7 @@
 //! long.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use fib::{Fib, Origin, Path, Target};
@@ -43,12 +44,11 @@ impl Query for ShowRibRequest {
 
 pub(crate) fn route_tables(ctx: &NodeView) -> RouteTables {
     let interfaces = ctx.data_plane.interfaces().list().into_iter();
+    let names = interfaces.map(|it| (it.giid, it.name.to_string()));
     RouteTables {
         snapshot: ctx.routing.cloned(),
         fibs: ctx.data_plane.routes().fib(),
-        interface_names: interfaces
-            .map(|it| (it.giid, it.name.to_string()))
-            .collect(),
+        interface_names: names.collect(),
     }
 }
 
@@ -62,27 +62,20 @@ pub(crate) fn fib_stats(ctx: &NodeView) -> Vec<Stat> {
         ];
         labeled_stats(&[origin.as_str()], values)
     };
-    let latency = routes
-        .snapshot
-        .updates
-        .last_fib_latency
-        .map(|it| it.as_secs_f64() * 1e6);
-    Origin::ALL
-        .into_iter()
-        .flat_map(of)
-        .chain(labeled_stats(&["all"], [("programming-latency", latency)]))
-        .collect()
+    let latency = routes.snapshot.updates.last_fib_latency;
+    let latency_us = latency.map(|it| it.as_secs_f64() * 1e6);
+    let overall = labeled_stats(&["all"], [("programming-latency", latency_us)]);
+    let by_origin = Origin::ALL.into_iter().flat_map(of);
+    by_origin.chain(overall).collect()
 }
 
 pub(crate) fn route_update_stats(ctx: &NodeView) -> Vec<Stat> {
     let updates = ctx.routing.get().updates;
+    let total = updates.added + updates.withdrawn;
     let figures = [
         ("received add", count_value(updates.added)),
         ("received delete", count_value(updates.withdrawn)),
-        (
-            "received total",
-            count_value(updates.added + updates.withdrawn),
-        ),
+        ("received total", count_value(total)),
     ];
     labeled_stats(&[], figures)
 }
@@ -132,12 +125,10 @@ impl RouteTables {
                 (found.unwrap_or_default(), Some(address.to_string()))
             }
         };
+        let counts = Origin::ALL.map(|origin| self.fib_route_count(origin));
         FibReply {
             routes,
-            total: Origin::ALL
-                .map(|origin| self.fib_route_count(origin))
-                .iter()
-                .sum(),
+            total: counts.iter().sum(),
             learnt_checksum: format!("{:016x}", self.snapshot.learnt.checksum()),
             address,
             ..FibReply::default()
@@ -151,11 +142,8 @@ impl RouteTables {
         let sources = Origin::ALL.map(|origin| (origin, self.origin_summary(origin, &configured)));
         let wanted = sources.iter().filter(|(origin, _)| is_wanted(*origin));
         let total = wanted.map(|(_, source)| source.routes).sum();
-        let learnt = self
-            .snapshot
-            .stack
-            .iter()
-            .flat_map(|_| self.snapshot.learnt.iter());
+        let stack = self.snapshot.stack.iter();
+        let learnt = stack.flat_map(|_| self.snapshot.learnt.iter());
         let learnt = learnt
             .filter(|route| is_wanted(route.path.origin()) && self.freshness(*route) == "fresh");
         let learnt = learnt
@@ -167,16 +155,14 @@ impl RouteTables {
             .chain(learnt)
             .collect();
         all.sort_by_key(|(prefix, path, _)| (*prefix, path.distance()));
-        let rows = all
-            .iter()
-            .take(filter.limit)
-            .flat_map(|(prefix, path, obstacle)| {
-                let is_selected = self
-                    .best_path(*prefix)
-                    .is_some_and(|it| self.forwarding_path(*prefix, it).eq_ignoring_age(path));
-                let state = if is_selected { "selected" } else { "beaten" };
-                self.route_rows(*prefix, path, obstacle.as_deref().unwrap_or(state))
-            });
+        let shown = all.iter().take(filter.limit);
+        let rows = shown.flat_map(|(prefix, path, obstacle)| {
+            let best = self.best_path(*prefix);
+            let is_selected =
+                best.is_some_and(|it| self.forwarding_path(*prefix, it).eq_ignoring_age(path));
+            let state = if is_selected { "selected" } else { "beaten" };
+            self.route_rows(*prefix, path, obstacle.as_deref().unwrap_or(state))
+        });
         let sources = sources.into_iter().map(|(_, source)| source);
         RibReply {
             routes: rows.collect(),
@@ -216,20 +202,15 @@ impl RouteTables {
         }
         let routing = &self.snapshot.routing;
         let tables = [&routing.next_hops.live_routes, &routing.fib];
-        let backup = tables
-            .into_iter()
-            .filter_map(|it| it.get(prefix))
-            .min_by_key(|it| (it.distance(), it.origin()));
+        let paths = tables.into_iter().filter_map(|it| it.get(prefix));
+        let backup = paths.min_by_key(|it| (it.distance(), it.origin()));
         backup.filter(has_live_hop).unwrap_or(selected)
     }
 
     fn is_live(&self, hop: &fib::NextHop) -> bool {
-        let neighbor = hop
-            .gateway
-            .unwrap_or(std::net::Ipv4Addr::UNSPECIFIED.into());
         self.snapshot.routing.next_hops.is_live(types::Hop {
             interface: hop.interface,
-            neighbor,
+            neighbor: hop.gateway.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
         })
     }
 
@@ -251,9 +232,7 @@ impl RouteTables {
     ) -> RouteSource {
         let stack = self.snapshot.stack.as_ref();
         let learnt = stack.and_then(|stack| stack.selected_route_counts.get(&origin).copied());
-        let configured = configured
-            .iter()
-            .filter(|(_, path, _)| path.origin() == origin);
+        let configured = configured.iter().filter(|it| it.1.origin() == origin);
         RouteSource {
             origin: origin.as_str().to_owned(),
             routes: (configured.count() + learnt.unwrap_or_default()) as u64,
@@ -270,28 +249,16 @@ impl RouteTables {
             .iter()
             .map(|it| (it.prefix, Path::clone(it.path), None))
             .collect();
-        let dependent = view
-            .dependent_routes
-            .iter()
-            .map(|route| StaticRoute::from(*route));
+        let dependent = view.dependent_routes.iter().copied().map(StaticRoute::from);
         for route in intent.fixed_routes.iter().cloned().chain(dependent) {
-            let mut unresolved = intent
-                .configured_routes
-                .unresolved
-                .iter()
-                .chain(&view.unresolved_routes);
-            let obstacle = unresolved
-                .find(|it| it.route == route)
-                .map(|it| it.reason.to_string());
+            let unresolved = intent.configured_routes.unresolved.iter();
+            let mut unresolved = unresolved.chain(&view.unresolved_routes);
+            let failure = unresolved.find(|it| it.route == route);
+            let obstacle = failure.map(|it| it.reason.to_string());
             let is_it = |path: &&Arc<Path>| {
                 (path.origin(), path.distance()) == (Origin::Static, route.distance)
             };
-            let live = self
-                .snapshot
-                .routing
-                .next_hops
-                .live_routes
-                .get(route.prefix);
+            let live = view.routing.next_hops.live_routes.get(route.prefix);
             let mut paths = self.best_path(route.prefix).into_iter().chain(live);
             let path = match paths.find(is_it) {
                 Some(path) => Path::clone(path),

@@ -68,10 +68,8 @@ fn protocol_rows(
             Convergence::Settling { since, .. } => ("settling", since),
             Convergence::Converged { since } => ("converged", since),
         };
-        let until = protocol
-            .hold_started_at()
-            .zip(hold)
-            .map(|(at, hold)| at + hold);
+        let started_at = protocol.hold_started_at();
+        let until = started_at.zip(hold).map(|(at, hold)| at + hold);
         RoutingProtocol {
             name: origin.as_str().to_owned(),
             state: state.to_owned(),
@@ -91,9 +89,7 @@ fn daemon_rows(ctx: &NodeView, stack: &StackView) -> Vec<RoutingDaemon> {
     let daemons = daemons.map(|(daemon, state)| RoutingDaemon {
         name: daemon.to_string(),
         process_id: state.running.map(|(id, _)| id),
-        uptime_ms: state
-            .running
-            .map(|(_, since)| millis(now.saturating_since(since))),
+        uptime_ms: state.running.map(|it| millis(now.saturating_since(it.1))),
         failures: state.failure_count,
         last_failure: state.last_failure.clone().map(|(_, why)| why),
     });
@@ -151,16 +147,15 @@ pub(crate) fn takeover_sweep_row(
     record: &raft_state::RoutingConvergence,
     taken_unix_ms: u64,
 ) -> RouteSweep {
-    let is_converged = record.unmet_conditions.is_empty();
+    let cause = if record.unmet_conditions.is_empty() {
+        CAUSE_CONVERGED
+    } else {
+        CAUSE_HOLD_TIME
+    };
     RouteSweep {
         unix_ms: taken_unix_ms.saturating_add(record.stale_hold_ms),
         protocol: record.protocol.clone(),
-        cause: if is_converged {
-            CAUSE_CONVERGED
-        } else {
-            CAUSE_HOLD_TIME
-        }
-        .to_owned(),
+        cause: cause.to_owned(),
         awaited: record.unmet_conditions.clone(),
         held_ms: record.stale_hold_ms,
         swept: record.routes_removed,

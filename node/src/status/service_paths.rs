@@ -16,10 +16,8 @@ impl Query for ShowServicePathsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<ServicePathsReply, ApiError> {
         let statuses = Arc::clone(&ctx.routing.get().service_paths);
         let names = interface_names(ctx);
-        let mut paths: Vec<_> = statuses
-            .iter()
-            .map(|it| service_path_row(&names, it))
-            .collect();
+        let rows = statuses.iter().map(|it| service_path_row(&names, it));
+        let mut paths: Vec<_> = rows.collect();
         let valid = ctx.valid_config();
         let router = valid.router(&ctx.identity.router);
         for route in router.iter().flat_map(|it| &it.service_routes) {
@@ -81,16 +79,14 @@ fn address_family(status: &PathStatus) -> &'static str {
 
 fn service_path_row(names: &BTreeMap<Giid, Name>, status: &PathStatus) -> ServicePath {
     let route = &status.path.route;
-    let probes = status
-        .probe_results
-        .iter()
-        .map(|(address, result)| PathProbe {
-            address: address.to_string(),
-            misses: result.map(|it| it.misses.into()),
-            round_trip_us: result
-                .filter(|it| it.misses == 0)
-                .and_then(|it| it.round_trip?.as_micros().try_into().ok()),
-        });
+    let results = status.probe_results.iter();
+    let probes = results.map(|(address, result)| PathProbe {
+        address: address.to_string(),
+        misses: result.map(|it| it.misses.into()),
+        round_trip_us: result
+            .filter(|it| it.misses == 0)
+            .and_then(|it| it.round_trip?.as_micros().try_into().ok()),
+    });
     let interface = status.hop.and_then(|it| names.get(&it.interface));
     let open_hop = status.hop.filter(|it| !it.is_unrouted());
     ServicePath {

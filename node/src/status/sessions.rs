@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use forwarding::{SessionTraffic, Stopped};
+use forwarding::SessionTraffic;
 use ops::view::SessionCollector;
 use ops::{ApiError, SessionFilter};
 use proto::ops::{SessionsReply, ShowSessionsRequest, Stat};
@@ -12,22 +12,18 @@ use types::{Direction, Giid, Name};
 
 use super::stats::{count_value, labeled_stats};
 use super::{NodeView, Query};
+use crate::process::format::{data_plane_stopped, millis};
 use crate::records::traffic::TrafficStats;
 
 impl Query for ShowSessionsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<SessionsReply, ApiError> {
         let filter = SessionFilter::try_from(self).map_err(ApiError::invalid)?;
-        let stopped = |_: Stopped| ApiError::NotRunning {
-            subsystem: "data plane",
-        };
         let mut selection = SessionCollector::new(filter);
-        let listed = ctx
-            .data_plane
-            .sessions()
-            .list(|it| selection.add_candidate(it.record, it.bandwidth_bps));
-        listed.await.map_err(stopped)?;
-        let volumes = ctx.data_plane.sessions().traffic(&selection.ids()).await;
-        let volumes: HashMap<_, _> = volumes.map_err(stopped)?.into_iter().collect();
+        let sessions = ctx.data_plane.sessions();
+        let listed = sessions.list(|it| selection.add_candidate(it.record, it.bandwidth_bps));
+        listed.await.map_err(data_plane_stopped)?;
+        let volumes = sessions.traffic(&selection.ids()).await;
+        let volumes: HashMap<_, _> = volumes.map_err(data_plane_stopped)?.into_iter().collect();
         let volume = |id, direction| {
             let volumes: &SessionTraffic = volumes.get(&id)?;
             Some(match direction {
@@ -48,8 +44,7 @@ impl Query for ShowSessionsRequest {
         let mut reply = selection.into_reply(ctx.clock.unix_millis(), name, volume);
         for (session, id) in reply.sessions.iter_mut().zip(ids) {
             let expiry = volumes.get(&id).and_then(|it| it.expiry);
-            session.expires_in_ms =
-                expiry.map(|at| crate::process::format::millis(at.saturating_since(now)));
+            session.expires_in_ms = expiry.map(|at| millis(at.saturating_since(now)));
             if let Some((_, name)) = nodes.iter().find(|(id, _)| *id == session.owner) {
                 session.owner_name.clone_from(name);
             }
@@ -64,6 +59,7 @@ impl Query for ShowSessionsRequest {
 
 pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {
     let counts = ctx.data_plane.status().counters();
+    let (revalidating, nat_ports) = (counts.pending_revalidation, counts.nat_ports);
     let all = ctx.records.traffic.get().total;
     let (received, transmitted) = (all.received, all.transmitted);
     let arrivals = ctx.thread_stats.get().new_sessions_per_s;
@@ -74,30 +70,22 @@ pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {
         ("bandwidth-udp", Some(received.udp + transmitted.udp)),
         ("fabric-packets-crossed", count_value(counts.sent_to_peer)),
         ("fabric-sessions-taken", count_value(counts.moved_in)),
-        (
-            "modify-queue-depth",
-            count_value(counts.pending_revalidation),
-        ),
+        ("modify-queue-depth", count_value(revalidating)),
         ("packets", Some(all.packets_per_s)),
         ("session-arrival-rate", Some(arrivals)),
         ("session-count", count_value(counts.sessions)),
         ("session-departure-rate", Some(all.ended_per_s)),
         ("session-modified", count_value(counts.modified)),
         ("session-processor-utilization", Some(utilization)),
-        (
-            "source-nat-port-count",
-            count_value(counts.nat_ports.into()),
-        ),
+        ("source-nat-port-count", count_value(nat_ports.into())),
     ];
     labeled_stats(&[], figures)
 }
 
 pub(crate) fn traffic_stats_by(ctx: &NodeView, family: MetricFamily) -> Vec<Stat> {
     let traffic = ctx.records.traffic.get();
-    traffic
-        .stats_of_family(family)
-        .flat_map(labeled_traffic_stats)
-        .collect()
+    let rows = traffic.stats_of_family(family);
+    rows.flat_map(labeled_traffic_stats).collect()
 }
 
 fn labeled_traffic_stats((name, it): (&Name, &TrafficStats)) -> Vec<Stat> {

@@ -122,13 +122,11 @@ fn config_stats(ctx: &NodeView) -> Vec<Stat> {
 
 fn ha_pair_stats(ctx: &NodeView) -> Vec<Stat> {
     let verdict = ctx.health.get();
-    let is_protected = verdict.verdict_report.verdict == ha::verdict::Verdict::Protected;
+    let report = &verdict.verdict_report;
+    let is_protected = report.verdict == ha::verdict::Verdict::Protected;
     let values = [
         ("active", bool_value(ctx.roles.is_active())),
-        (
-            "failed-checks",
-            size_value(verdict.verdict_report.failed.len()),
-        ),
+        ("failed-checks", size_value(report.failed.len())),
         ("protected", bool_value(is_protected)),
         ("ready", bool_value(verdict.assessment.ready)),
     ];
@@ -163,14 +161,7 @@ fn session_sync_stats(ctx: &NodeView) -> Vec<Stat> {
         ("committed", count_value(installed)),
         ("dropped", count_value(state.refused_change_count())),
         ("lag", count_value(millis(ctx.health.get().replication_lag))),
-        (
-            "pending",
-            state
-                .queued_change_count()
-                .try_into()
-                .ok()
-                .map(count_to_f64),
-        ),
+        ("pending", size_value(state.queued_change_count())),
     ];
     labeled_stats(&[], values)
 }
@@ -223,29 +214,24 @@ fn table_stats(table: &TableUsage) -> Vec<Stat> {
 }
 
 fn websocket_stats(now: &recovery::HubStats) -> Vec<Stat> {
-    let conflated = now.counters.channels().map(|(_, it)| it.conflated).sum();
+    let counters = &now.counters;
+    let conflated = counters.channels().map(|(_, it)| it.conflated).sum();
     let values = [
         ("cache-bytes", size_value(now.cached_bytes)),
         ("conflated", count_value(conflated)),
         ("connections", size_value(now.connections)),
-        ("messages", count_value(now.counters.messages)),
-        ("recoveries here", count_value(now.counters.recovered_here)),
-        (
-            "recoveries moved",
-            count_value(now.counters.recovered_moved),
-        ),
+        ("messages", count_value(counters.messages)),
+        ("recoveries here", count_value(counters.recovered_here)),
+        ("recoveries moved", count_value(counters.recovered_moved)),
         (
             "recoveries refused",
-            count_value(now.counters.failed_recoveries),
+            count_value(counters.failed_recoveries),
         ),
         ("sessions attached", size_value(now.attached_sessions)),
         ("sessions copies", size_value(now.replicas)),
         ("sessions detached", size_value(now.detached_sessions)),
         ("sessions unreplicated", size_value(now.unreplicated)),
-        (
-            "slow-disconnects",
-            count_value(now.counters.slow_disconnects),
-        ),
+        ("slow-disconnects", count_value(counters.slow_disconnects)),
         ("subscriptions", size_value(now.subscriptions)),
     ];
     labeled_stats(&[], values)
@@ -288,15 +274,11 @@ fn failure_cost_stats(failure: &HaConsequence) -> Vec<Stat> {
 }
 
 fn virtual_router_stats(router: &VirtualRouter) -> Vec<Stat> {
+    let is_active = router.state.eq_ignore_ascii_case("active");
+    let received = router.adverts_received;
     let values = [
-        (
-            "active",
-            bool_value(router.state.eq_ignore_ascii_case("active")),
-        ),
-        (
-            "advertisements-received",
-            count_value(router.adverts_received),
-        ),
+        ("active", bool_value(is_active)),
+        ("advertisements-received", count_value(received)),
         ("advertisements-sent", count_value(router.adverts_sent)),
         ("garp-sent", count_value(router.garps_sent)),
         ("invalid", count_value(router.adverts_invalid)),

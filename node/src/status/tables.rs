@@ -3,7 +3,6 @@
 use super::NodeView;
 use crate::process::format::count_to_f64;
 
-/// The usage and limit of one data-plane table.
 pub(crate) struct TableUsage {
     pub(crate) name: String,
     pub(crate) used: u64,
@@ -24,12 +23,10 @@ pub(crate) fn table_usage(ctx: &NodeView) -> Vec<TableUsage> {
         limit,
     };
     let neighbors = ctx.data_plane.status().neighbors().len() as u64;
+    let sessions = ctx.data_plane.status().counters().sessions;
+    let max_sessions = ctx.data_plane.sessions().max_sessions();
     let mut tables = vec![
-        table(
-            "sessions",
-            ctx.data_plane.status().counters().sessions,
-            ctx.data_plane.sessions().max_sessions(),
-        ),
+        table("sessions", sessions, max_sessions),
         table("neighbors", neighbors, forwarding::MAX_NEIGHBORS as u64),
     ];
     for (address, used) in ctx.data_plane.nat_ports().in_use() {

@@ -56,10 +56,7 @@ pub(crate) fn thread_stats(ctx: &NodeView) -> Vec<Stat> {
     let stats = ctx.thread_stats.get();
     let threads = stats.threads.iter();
     let each = threads.flat_map(|(name, thread)| thread_usage_stats(name, thread));
-    let tasks = stats
-        .threads
-        .values()
-        .filter_map(|thread| thread.queue_stats);
+    let tasks = stats.threads.values().filter_map(|it| it.queue_stats);
     each.chain(queue_stats(PIPELINE_LABEL, sum_queue_stats(tasks)))
         .collect()
 }
@@ -68,9 +65,8 @@ pub(crate) fn service_area_stats(ctx: &NodeView) -> Vec<Stat> {
     let stats = ctx.thread_stats.get();
     let threads = stats.threads.iter();
     let processors = threads.filter(|(name, _)| name.starts_with(PROCESSOR_THREAD_PREFIX));
-    service_area_counters(sum_queue_stats(
-        processors.filter_map(|(_, thread)| thread.queue_stats),
-    ))
+    let queues = processors.filter_map(|(_, thread)| thread.queue_stats);
+    service_area_counters(sum_queue_stats(queues))
 }
 
 fn thread_usage_stats(name: &str, thread: &ThreadUsage) -> Vec<Stat> {
@@ -91,10 +87,8 @@ fn thread_usage_stats(name: &str, thread: &ThreadUsage) -> Vec<Stat> {
         let values = values.map(|(metric, value)| new_stat(metric, &[PROCESS_LABEL, name], value));
         queue_stats(name, tasks).into_iter().chain(values)
     });
-    values
-        .into_iter()
-        .chain(tasks.into_iter().flatten())
-        .collect()
+    let tasks = tasks.into_iter().flatten();
+    values.into_iter().chain(tasks).collect()
 }
 
 fn queue_stats(name: &str, tasks: QueueStats) -> [Stat; 3] {

@@ -12,8 +12,9 @@ use proto::ops::TraceReply;
 use types::{DropReason, FlowKey, Name};
 
 use super::NodeView;
+use crate::process::format::data_plane_stopped;
 
-/// Evaluates `flow` against the running configuration, or against a compiled candidate.
+/// Evaluates `flow` against the running configuration, or against a compiled `candidate` configuration.
 pub(crate) async fn trace_flow(
     ctx: &NodeView,
     flow: TracedFlow,
@@ -26,9 +27,7 @@ pub(crate) async fn trace_flow(
         candidate,
     };
     let trace = ctx.data_plane.flows().trace(&query).await;
-    let trace = trace.map_err(|_| ApiError::NotRunning {
-        subsystem: "data plane",
-    })?;
+    let trace = trace.map_err(data_plane_stopped)?;
     let Some(ingress) = &trace.ingress else {
         let reason = match query.ingress {
             Some(name) => format!("this node has no network-interface '{name}'"),
@@ -63,9 +62,7 @@ pub(crate) async fn trace_flow(
         route: trace.route.as_ref().and_then(route_text),
         egress: trace.egress.as_ref().map(Name::to_string),
         next_hop: trace.next_hop.map(|(ip, _)| ip.to_string()),
-        next_hop_state: trace
-            .next_hop
-            .map(|(_, it)| next_hop_state_text(it).to_owned()),
+        next_hop_state: trace.next_hop.map(|it| next_hop_text(it.1).to_owned()),
         nat_source: trace.nat_source.map(|it| it.to_string()),
         nat_destination: trace.nat_destination.map(|it| it.to_string()),
         session: trace.session.map(|it| it.to_string()),
@@ -81,10 +78,8 @@ fn text_or_empty(value: Option<impl ToString>) -> String {
 fn tenant_origin(trace: &Trace) -> String {
     match trace.tenant {
         Some(_) if trace.is_interface_tenant => {
-            format!(
-                "set by network-interface {}",
-                text_or_empty(trace.ingress.as_ref())
-            )
+            let ingress = text_or_empty(trace.ingress.as_ref());
+            format!("set by network-interface {ingress}")
         }
         Some(_) => "set by a member prefix".to_owned(),
         None => "neither the interface nor a member prefix sets one".to_owned(),
@@ -104,7 +99,7 @@ fn route_text(route: &TraceRoute) -> Option<String> {
     }
 }
 
-const fn next_hop_state_text(state: NextHopState) -> &'static str {
+const fn next_hop_text(state: NextHopState) -> &'static str {
     match state {
         NextHopState::Resolved => "resolved",
         NextHopState::Failing => "failing",
@@ -230,12 +225,12 @@ fn trace_notes(ctx: &NodeView, trace: &Trace, is_candidate: bool) -> Vec<String>
     let mut rules = policy.firewall().rules().iter();
     let is_limited =
         rules.any(|it| it.limit.is_some() && Some(&it.label.text) == trace.rule.as_ref());
-    let is_unserved = matches!(
-        trace.drop_reason,
-        Some(
-            DropReason::HostServiceDenied | DropReason::NoService | DropReason::UnsolicitedInbound
-        )
-    );
+    let unserved = [
+        DropReason::HostServiceDenied,
+        DropReason::NoService,
+        DropReason::UnsolicitedInbound,
+    ];
+    let is_unserved = trace.drop_reason.is_some_and(|it| unserved.contains(&it));
     let service = trace.service.as_ref().map(Name::as_str);
     let notes = [
         (
@@ -267,9 +262,6 @@ fn trace_notes(ctx: &NodeView, trace: &Trace, is_candidate: bool) -> Vec<String>
             "The peer applies its own policy and routes.",
         ),
     ];
-    notes
-        .into_iter()
-        .filter(|(applies, _)| *applies)
-        .map(|(_, note)| note.to_owned())
-        .collect()
+    let notes = notes.into_iter().filter(|(applies, _)| *applies);
+    notes.map(|(_, note)| note.to_owned()).collect()
 }

@@ -31,6 +31,7 @@ pub(crate) fn answer_vrrp(ctx: &NodeView) -> VrrpReply {
 }
 
 fn virtual_router_row(ctx: &NodeView, configured: u8, member: &MemberStatus) -> VirtualRouter {
+    let invalid = member.invalid_frames.iter().map(invalid_adverts_row);
     VirtualRouter {
         interface: ctx.interface_name(member.giid),
         vrid: u32::from(member.vrid.get()),
@@ -55,11 +56,7 @@ fn virtual_router_row(ctx: &NodeView, configured: u8, member: &MemberStatus) -> 
         heard_ms: member.last_advert_at.map(|at| millis(ctx.clock.now() - at)),
         resignations_received: member.resignations_received,
         send_errors: member.send_errors,
-        invalid: member
-            .invalid_frames
-            .iter()
-            .map(invalid_adverts_row)
-            .collect(),
+        invalid: invalid.collect(),
         other_addresses: member.address_list_mismatches,
         pseudo_header_checksums: member.pseudo_header_checksums,
     }

@@ -19,6 +19,7 @@ use super::collect::sessions::{session_measures, thread_measures};
 pub(super) use machine::HostSampler;
 pub(super) use services::{AlarmCounter, recovery_outcome, register_zero_series};
 
+const DIRECTION_KEY: &str = "network.io.direction";
 const ERROR_TYPE_KEY: &str = "error.type";
 const INTERFACE_KEY: &str = "network.interface.name";
 

@@ -67,9 +67,8 @@ impl ExportState {
                 if is_whole && !std::mem::replace(&mut seen.is_root_exported, true) {
                     trace.export_root(phases);
                 }
-                let protocols = state
-                    .convergences()
-                    .for_takeover(&takeover.group, takeover.epoch);
+                let convergences = state.convergences();
+                let protocols = convergences.for_takeover(&takeover.group, takeover.epoch);
                 for protocol in protocols.skip(seen.exported_protocols) {
                     trace.export_convergence(protocol);
                     seen.exported_protocols += 1;

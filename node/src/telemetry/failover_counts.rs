@@ -31,28 +31,26 @@ struct CountedParts {
 
 impl FailoverCounter {
     pub(super) fn new(ctx: &Telemetry) -> Self {
+        let metrics = &ctx.accumulator;
         for phase in FAILOVER_PHASES {
-            ctx.accumulator
-                .register(&FAILOVER_DURATION, &[(PHASE_KEY, phase)]);
+            metrics.register(&FAILOVER_DURATION, &[(PHASE_KEY, phase)]);
         }
         for reason in FailoverReason::ALL {
-            ctx.accumulator.register(&FAILOVERS, &reason_labels(reason));
-            ctx.accumulator
-                .register(&OUTAGE_DURATION, &[(CAUSE_KEY, reason.as_str())]);
+            metrics.register(&FAILOVERS, &reason_labels(reason));
+            metrics.register(&OUTAGE_DURATION, &[(CAUSE_KEY, reason.as_str())]);
         }
         for outcome in ["adopted", "lost"] {
-            ctx.accumulator
-                .register(&FAILOVER_SESSIONS, &[("outcome", outcome)]);
+            metrics.register(&FAILOVER_SESSIONS, &[("outcome", outcome)]);
         }
         Self(BTreeMap::new())
     }
 
     pub(super) fn update(&mut self, ctx: &Telemetry) {
-        let state = ctx.view.cluster.control.state();
+        let (state, metrics) = (ctx.view.cluster.control.state(), &ctx.accumulator);
         let before = std::mem::take(&mut self.0);
         let sessions = |outcome, count| {
             let (labels, count) = ([("outcome", outcome)], count_to_f64(count));
-            ctx.accumulator.add(&FAILOVER_SESSIONS, &labels, count);
+            metrics.add(&FAILOVER_SESSIONS, &labels, count);
         };
         for (role, timelines) in ctx.view.roles.iter().zip(&ctx.view.timelines) {
             let timelines = timelines.get();
@@ -60,14 +58,11 @@ impl FailoverCounter {
             for (takeover, reason) in failovers.filter_map(|it| Some((it, it.reason?))) {
                 let key = (role.name.clone(), takeover.epoch);
                 let mut done = before.get(&key).copied().unwrap_or_else(|| {
-                    ctx.accumulator.add(&FAILOVERS, &reason_labels(reason), 1.0);
+                    metrics.add(&FAILOVERS, &reason_labels(reason), 1.0);
                     sessions("adopted", takeover.sessions);
                     let outage = takeover.outage().unwrap_or_default();
-                    ctx.accumulator.record_duration(
-                        &OUTAGE_DURATION,
-                        &[(CAUSE_KEY, reason.as_str())],
-                        outage,
-                    );
+                    let labels = [(CAUSE_KEY, reason.as_str())];
+                    metrics.record_duration(&OUTAGE_DURATION, &labels, outage);
                     CountedParts::default()
                 });
                 let changes = state.role_changes().iter();
@@ -79,10 +74,8 @@ impl FailoverCounter {
                     done.phases_counted = true;
                 }
                 let impact = state.failover_impacts().for_takeover(&key.0, key.1);
-                if let Some(lost) = impact
-                    .map(|it| it.lost_sessions)
-                    .filter(|_| !done.losses_counted)
-                {
+                if let Some(impact) = impact.filter(|_| !done.losses_counted) {
+                    let lost = impact.lost_sessions;
                     let count = lost.not_replicated + lost.table_full + lost.port_collision;
                     sessions("lost", count);
                     done.losses_counted = true;
@@ -103,13 +96,11 @@ const fn reason_labels(reason: FailoverReason) -> [(&'static str, &'static str);
 
 fn record_phase_times(ctx: &Telemetry, taken: &RoleChange, phases: TakeoverPhases) {
     let parts = phase_spans(taken, phases).into_iter();
-    let parts: Vec<_> = parts
-        .filter_map(|(_, phase, time)| Some((phase, time?)))
-        .collect();
+    let parts = parts.filter_map(|(_, phase, time)| Some((phase, time?)));
     let all = takeover_time_range(taken, phases);
     let length = |time: &Range<u64>| Duration::from_nanos(time.end.saturating_sub(time.start));
-    for (phase, time) in parts.iter().chain([&("total", all)]) {
+    for (phase, time) in parts.chain([("total", all)]) {
         ctx.accumulator
-            .record_duration(&FAILOVER_DURATION, &[(PHASE_KEY, phase)], length(time));
+            .record_duration(&FAILOVER_DURATION, &[(PHASE_KEY, phase)], length(&time));
     }
 }

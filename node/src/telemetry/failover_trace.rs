@@ -23,42 +23,29 @@ pub(super) struct FailoverTrace<'a> {
 
 impl FailoverTrace<'_> {
     fn trace_id(&self, taken: &RoleChange) -> TraceId {
-        TraceId::derive(&[
-            "failover",
-            self.ctx.view.cluster.id(),
-            taken.group.as_str(),
-            &taken.epoch.to_string(),
-        ])
+        let (cluster, epoch) = (self.ctx.view.cluster.id(), taken.epoch.to_string());
+        TraceId::derive(&["failover", cluster, taken.group.as_str(), &epoch])
     }
 
     /// Builds a child span for this node in the takeover's trace, covering `time` in Unix nanoseconds.
     fn child_span(&self, name: &str, time: Range<u64>) -> Span {
-        Span::child(
-            self.trace_id(self.takeover),
-            &self.ctx.view.identity.node,
-            name,
-            time,
-        )
+        let node = &self.ctx.view.identity.node;
+        Span::child(self.trace_id(self.takeover), node, name, time)
     }
 
     fn export_spans(&self, spans: Vec<Span>) {
-        self.ctx
-            .view
-            .exporter
-            .export_spans(spans, ExportPriority::Failure);
+        let exporter = &self.ctx.view.exporter;
+        exporter.export_spans(spans, ExportPriority::Failure);
     }
 
     fn with_common_attributes(&self, span: Span, phase: &str) -> Span {
         let status = self.ctx.view.roles.first_status();
         let ahead_us = status.and_then(|it| it.clock_ahead_us());
-        let span = span
-            .with_optional(
-                "tandem.clock.offset",
-                ahead_us.map(super::micros_to_seconds),
-            )
+        let offset_s = ahead_us.map(super::micros_to_seconds);
+        span.with_optional("tandem.clock.offset", offset_s)
             .with_attribute("tandem.node.name", self.ctx.view.identity.node.as_str())
-            .with_attribute(PHASE_KEY, phase);
-        span.with_attribute("tandem.ha.epoch", self.takeover.epoch.to_string().as_str())
+            .with_attribute(PHASE_KEY, phase)
+            .with_attribute("tandem.ha.epoch", self.takeover.epoch.to_string().as_str())
             .with_attribute("tandem.ha.group", self.takeover.group.as_str())
     }
 
@@ -92,11 +79,8 @@ impl FailoverTrace<'_> {
     pub(super) fn export_root(&self, phases: TakeoverPhases) {
         let (taken, site) = (self.takeover, &self.ctx.view.identity);
         let time = takeover_time_range(taken, phases);
-        let lost = self.impact().map(|it| {
-            it.lost_sessions.not_replicated
-                + it.lost_sessions.table_full
-                + it.lost_sessions.port_collision
-        });
+        let lost = self.impact().map(|it| it.lost_sessions);
+        let lost = lost.map(|it| it.not_replicated + it.table_full + it.port_collision);
         let from = self.previous_takeover.map(|it| site.name(it.node));
         let root = Span::root(self.trace_id(taken), "ha.failover", time)
             .linked_to(self.previous_takeover.map(|it| self.trace_id(it)))
@@ -119,9 +103,8 @@ impl FailoverTrace<'_> {
     }
 
     pub(super) fn impact(&self) -> Option<&FailoverImpact> {
-        self.state
-            .failover_impacts()
-            .for_takeover(&self.takeover.group, self.takeover.epoch)
+        let impacts = self.state.failover_impacts();
+        impacts.for_takeover(&self.takeover.group, self.takeover.epoch)
     }
 
     /// Builds one VRRP transition span for all virtual routers of the group, which change state together.
@@ -135,13 +118,10 @@ impl FailoverTrace<'_> {
     pub(super) fn export_adopted_sessions(&self, is_last: bool) -> Option<()> {
         let (ctx, started) = (self.ctx, self.takeover.at_unix_ms);
         let now_ms = ctx.view.clock.unix_millis();
-        let (count, last) = ctx
-            .moved_sessions
-            .moves_after_takeover(started, now_ms, is_last)?;
-        let span = self.child_span(
-            "ops.takeover",
-            millis_to_nanos(started)..millis_to_nanos(last),
-        );
+        let moved = &ctx.moved_sessions;
+        let (count, last) = moved.moves_after_takeover(started, now_ms, is_last)?;
+        let time = millis_to_nanos(started)..millis_to_nanos(last);
+        let span = self.child_span("ops.takeover", time);
         let span = span.with_attribute("tandem.ws.sessions.adopted", count);
         self.export_spans(vec![self.with_common_attributes(span, "ops")]);
         Some(())
@@ -173,9 +153,8 @@ impl FailoverTrace<'_> {
     pub(super) fn export_step_down(&self, left: &RoleChange) {
         let at = left.at_unix_ms;
         self.export_demotion(at..at, (role_change_reason(self.ctx, left), &left.cause));
-        self.export_spans(vec![
-            self.transition_span(millis_to_nanos(at)..millis_to_nanos(at), "backup"),
-        ]);
+        let at = millis_to_nanos(at);
+        self.export_spans(vec![self.transition_span(at..at, "backup")]);
     }
 
     fn export_demotion(
@@ -236,11 +215,8 @@ fn with_cause(span: Span, (reason, sentence): (Option<FailoverReason>, &str)) ->
 pub(super) fn takeover_time_range(taken: &RoleChange, phases: TakeoverPhases) -> Range<u64> {
     let [steps @ .., _] = phase_spans(taken, phases);
     let both = |all: Range<u64>, it: Range<u64>| all.start.min(it.start)..all.end.max(it.end);
-    steps
-        .into_iter()
-        .filter_map(|(_, _, time)| time)
-        .reduce(both)
-        .unwrap_or_default()
+    let times = steps.into_iter().filter_map(|(_, _, time)| time);
+    times.reduce(both).unwrap_or_default()
 }
 
 /// The spans of a takeover, as (span name, phase, time range). The range is `None` for a phase that was not reached.
@@ -251,15 +227,9 @@ pub(super) fn phase_spans(
     let decided = millis_to_nanos(taken.at_unix_ms);
     let earlier = |us: u64| decided.saturating_sub(us.saturating_mul(1_000));
     let later = |us: u64| decided.saturating_add(us.saturating_mul(1_000));
-    let started = earlier(
-        phases
-            .since_last_seen_us
-            .unwrap_or(phases.since_detection_us),
-    );
-    let (detected, programmed) = (
-        earlier(phases.since_detection_us),
-        later(phases.programmed_us),
-    );
+    let detected = earlier(phases.since_detection_us);
+    let started = phases.since_last_seen_us.map_or(detected, earlier);
+    let programmed = later(phases.programmed_us);
     let until = |us: u64| programmed.min(later(us))..later(us);
     let first_packet = phases.first_packet_us.map(until);
     [

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, UNIX_EPOCH};
 
-use alarms::{StateChange, Topic};
+use alarms::{AlarmDefinition, StateChange, Topic};
 use telemetry::{AttributeValue, EventRecord, ExportPriority};
 use types::Instant;
 use types::alarm::Severity;
@@ -17,8 +17,8 @@ pub(super) const PROCESS_EXITED_EVENT: &str = "tandem.process.exited";
 #[derive(Default)]
 pub(super) struct ExportState {
     journal: JournalReader,
-    /// The IDs of this node's shelved alarms. Shelving follows from the configuration and has no journal entry, so it
-    /// is detected by comparison.
+    /// The IDs of this node's shelved alarms, which a configured rule hides. Shelving has no journal entry, so it is
+    /// detected by comparison.
     shelved_alarms: BTreeSet<String>,
 }
 
@@ -31,9 +31,8 @@ impl ExportState {
             } else {
                 ExportPriority::OneOff
             };
-            ctx.view
-                .exporter
-                .export_record(event_log_record(ctx, event), priority);
+            let record = event_log_record(ctx, event);
+            ctx.view.exporter.export_record(record, priority);
         });
         let before = std::mem::take(&mut self.shelved_alarms);
         let reply = answer_alarms(&ctx.view, true, None).unwrap_or_default();
@@ -67,9 +66,8 @@ fn export_record_now(
         attributes: process_attributes(ctx).into_iter().chain(more).collect(),
         trace: None,
     };
-    ctx.view
-        .exporter
-        .export_record(record, ExportPriority::Failure);
+    let exporter = &ctx.view.exporter;
+    exporter.export_record(record, ExportPriority::Failure);
 }
 
 /// The process attributes of a log record. They are not in the resource, where each restart would start new metric
@@ -112,9 +110,7 @@ fn event_log_record(ctx: &Telemetry, event: &alarms::Event) -> EventRecord {
     attributes.push(("tandem.event.sequence", event.sequence.into()));
     attributes.extend(event.operator.as_deref().map(|by| ("user.name", by.into())));
     if let Some((_, key)) = &event.alarm {
-        let category = alarms::AlarmDefinition::for_kind(&key.kind)
-            .category
-            .as_str();
+        let category = AlarmDefinition::for_kind(&key.kind).category.as_str();
         attributes.extend([
             ("tandem.alarm.kind", key.kind.as_str().into()),
             ("tandem.alarm.severity", event.severity.as_str().into()),

@@ -40,9 +40,8 @@ impl MovedSessions {
     ) -> Option<(u64, u64)> {
         let all = self.0.lock();
         let span = taken_ms..taken_ms.saturating_add(millis(ADOPTION_WINDOW));
-        let (count, last) = (1..)
-            .zip(all.iter().filter(|it| span.contains(it)))
-            .last()?;
+        let moves = all.iter().filter(|it| span.contains(it));
+        let (count, last) = (1..).zip(moves).last()?;
         (is_last || now_ms.saturating_sub(*last) >= millis(QUIET_PERIOD)).then_some((count, *last))
     }
 }

@@ -22,10 +22,8 @@ static OTEL_ENVIRONMENT: LazyLock<OtelEnvironment> = LazyLock::new(|| {
 });
 
 fn configured_collector(view: &NodeView) -> Option<Collector> {
-    view.valid_config()
-        .router(&view.identity.router)?
-        .collector
-        .clone()
+    let valid = view.valid_config();
+    valid.router(&view.identity.router)?.collector.clone()
 }
 
 pub(super) fn collectors(view: &NodeView) -> Collectors {
@@ -52,10 +50,7 @@ pub(super) fn metrics_interval(view: &NodeView) -> Option<Duration> {
 /// earlier one of the same name.
 pub(super) fn resource_attributes(view: &NodeView) -> Vec<(String, String)> {
     let mut all = OTEL_ENVIRONMENT.attributes.clone();
-    all.extend(
-        configured_collector(view)
-            .into_iter()
-            .flat_map(|it| it.attributes),
-    );
+    let collector = configured_collector(view);
+    all.extend(collector.into_iter().flat_map(|it| it.attributes));
     all
 }

@@ -1,9 +1,8 @@
 //! Traces of commits, API calls, WebSocket recoveries and session setups.
 
-use std::ops::Range;
 use std::time::Duration;
 
-use forwarding::stats::sessions::{SessionStats, SetupSample};
+use forwarding::stats::sessions::SessionStats;
 use ops::web::CompletedCall;
 use proto::ops::CommitConfigReply;
 use raft_state::ConfigRecord;
@@ -71,34 +70,18 @@ pub(super) fn trace_apply(view: &NodeView, record: &ConfigRecord) {
 
 /// Exports a span for each session setup that the session processors have sampled since the last call.
 pub(super) fn trace_session_setups(ctx: &Telemetry) {
-    let samples = ctx
-        .view
-        .data_plane
-        .status()
-        .session_stats(SessionStats::take_samples);
-    for SetupSample {
-        transport,
-        is_opened,
-        time,
-    } in samples.into_iter().flatten()
-    {
-        let time = ctx.view.clock.unix_nanos(time.start)..ctx.view.clock.unix_nanos(time.end);
-        let (when, outcome) = (
-            time.start.to_string(),
-            if is_opened { "success" } else { "failure" },
-        );
-        let trace = TraceId::derive(&[
-            outcome,
-            ctx.view.cluster.id(),
-            &ctx.view.identity.node,
-            &when,
-        ]);
+    let (view, status) = (&ctx.view, ctx.view.data_plane.status());
+    let samples = status.session_stats(SessionStats::take_samples);
+    for sample in samples.into_iter().flatten() {
+        let time = view.clock.unix_nanos(sample.time.start)..view.clock.unix_nanos(sample.time.end);
+        let (when, is_opened) = (time.start.to_string(), sample.is_opened);
+        let outcome = if is_opened { "success" } else { "failure" };
+        let trace = TraceId::derive(&[outcome, view.cluster.id(), &view.identity.node, &when]);
         let mut span = Span::root(trace, "session.setup", time)
-            .with_attribute("network.transport", transport.as_str())
+            .with_attribute("network.transport", sample.transport.as_str())
             .with_attribute("outcome", outcome);
         span.is_error = !is_opened;
-        ctx.view
-            .exporter
+        view.exporter
             .export_spans(vec![span], ExportPriority::Recurring);
     }
 }
@@ -118,16 +101,11 @@ pub(crate) fn record_call_duration(ctx: &Telemetry, call: CompletedCall<'_>) {
 /// peer, and for one in ten others.
 pub(crate) fn trace_recovery(ctx: &Telemetry, attempt: &RecoveryAttempt) {
     let outcome = collect::recovery_outcome(attempt);
-    ctx.accumulator
-        .add(&WS_RECOVERIES, &[("outcome", &outcome)], 1.0);
-    ctx.accumulator.record_duration(
-        &WS_RECOVERY_DURATION,
-        &[("outcome", &outcome)],
-        attempt.duration,
-    );
+    let (metrics, labels) = (&ctx.accumulator, [("outcome", outcome.as_str())]);
+    metrics.add(&WS_RECOVERIES, &labels, 1.0);
+    metrics.record_duration(&WS_RECOVERY_DURATION, &labels, attempt.duration);
     if let Ok(replayed) = attempt.outcome {
-        ctx.accumulator
-            .add(&WS_REPLAYED_MESSAGES, &[], count_to_f64(replayed));
+        metrics.add(&WS_REPLAYED_MESSAGES, &[], count_to_f64(replayed));
     }
     if attempt.has_moved && attempt.outcome.is_ok() {
         ctx.moved_sessions.record_move(ctx.view.clock.unix_millis());
@@ -140,24 +118,17 @@ pub(crate) fn trace_recovery(ctx: &Telemetry, attempt: &RecoveryAttempt) {
             Ok(replayed) => span.with_attribute("tandem.ws.replayed", replayed),
             Err(code) => span.with_attribute("error.type", code),
         };
-        ctx.view
-            .exporter
-            .export_spans(vec![span], ExportPriority::Recurring);
+        let exporter = &ctx.view.exporter;
+        exporter.export_spans(vec![span], ExportPriority::Recurring);
     }
 }
 
 fn server_span(ctx: &NodeView, name: &str, took: Duration) -> Span {
     let when = ctx.clock.unix_nanos(ctx.clock.now()).to_string();
-    let mut span = Span::root(
-        TraceId::derive(&["call", ctx.cluster.id(), &ctx.identity.node, &when]),
-        name,
-        time_range_until_now(ctx, took),
-    );
+    let trace = TraceId::derive(&["call", ctx.cluster.id(), &ctx.identity.node, &when]);
+    let now = unix_nanos(ctx);
+    let start = now.saturating_sub(took.as_nanos().try_into().unwrap_or(u64::MAX));
+    let mut span = Span::root(trace, name, start..now);
     span.is_server = true;
     span
-}
-
-fn time_range_until_now(ctx: &NodeView, took: Duration) -> Range<u64> {
-    let now = unix_nanos(ctx);
-    now.saturating_sub(took.as_nanos().try_into().unwrap_or(u64::MAX))..now
 }

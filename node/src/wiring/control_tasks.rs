@@ -19,6 +19,7 @@ use crate::health::conditions::ConditionStatus;
 use crate::health::measured::ServiceReport;
 use crate::health::{HealthMonitor, HealthSnapshot, HealthState};
 use crate::local_services;
+use crate::peer::replicator::Replicator;
 use crate::process::inputs::WatchedInputs;
 use crate::process::link_events::LinkWatcher;
 use crate::process::threads::{ThreadMonitor, ThreadStats};
@@ -49,7 +50,7 @@ pub(super) fn start(
     let (verdict_sender, health) = watch::channel(HealthSnapshot::default());
     let links = LinkWatcher::start(parts.clock, subsystem).context("cannot follow link events")?;
     let drift = start_installer(parts, traces, subsystem);
-    let (routing, routing_orders) =
+    let (routing, routing_requests) =
         super::routing::start(parts, running_config.clone(), links.clone(), subsystem)?;
     let service_report = watch::Sender::default();
     let tracked_conditions = start_tracking(
@@ -91,7 +92,7 @@ pub(super) fn start(
         tracked_conditions,
         records: parts.records.reader(),
         multicast: crate::multicast::MulticastHandle::default(),
-        replicator: super::peer::start_replicator(parts, subsystem),
+        replicator: Replicator::start(super::peer::peer_client(parts), parts.clock, subsystem),
         record_collectors: watch::Sender::default(),
         address_sets: parts.address_sets.clone(),
         dhcp,
@@ -100,7 +101,7 @@ pub(super) fn start(
         exporter: crate::telemetry::subscriber::EXPORTER.clone(),
     };
     start_health(parts, &view, kernel_addresses, verdict_sender, subsystem);
-    Ok(start_api(parts, view, routing_orders, subsystem))
+    Ok(start_api(parts, view, routing_requests, subsystem))
 }
 
 /// Starts the multicast, address-set and drill tasks, and assembles the API backend.

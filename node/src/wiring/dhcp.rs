@@ -20,11 +20,7 @@ pub(super) fn start(
         lease_file: parts.data_directory.join(LEASE_FILE),
         is_new_router: is_first_start || parts.identity.peer().is_none(),
     };
-    crate::dhcp::start_pair(
-        settings,
-        (parts.data_plane.clone(), parts.identity.clone()),
-        (running.clone(), parts.roles.changes()),
-        parts.clock,
-        subsystem,
-    )
+    let node = (parts.data_plane.clone(), parts.identity.clone());
+    let changes = (running.clone(), parts.roles.changes());
+    crate::dhcp::start(settings, node, changes, parts.clock, subsystem)
 }

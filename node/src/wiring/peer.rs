@@ -6,7 +6,6 @@ use super::SharedHandles;
 use crate::address_sets;
 use crate::multicast;
 use crate::peer::leases::LeaseStream;
-use crate::peer::replicator::Replicator;
 use crate::peer::rpc::PeerClient;
 use crate::status::NodeView;
 
@@ -15,10 +14,6 @@ pub(super) fn peer_client(parts: &SharedHandles) -> PeerClient {
         site: parts.identity.clone(),
         cluster: parts.cluster.clone(),
     }
-}
-
-pub(super) fn start_replicator(parts: &SharedHandles, subsystem: &mut Subsystem) -> Replicator {
-    Replicator::start(peer_client(parts), parts.clock, subsystem)
 }
 
 /// Starts multicast, the address sets and the replication of DHCP leases.

@@ -29,7 +29,7 @@ use crate::peer::rpc::Request;
 use crate::plan;
 use crate::plan::NotConfigured;
 use crate::process::format::{millis, refused};
-use crate::review::{ConfigReview, problem_lines, review_config};
+use crate::review::{problem_lines, review_config};
 use crate::status::NodeView;
 use crate::status::quorum::quorum_error;
 use crate::telemetry::spans::{replicate_span, validate_span};
@@ -144,16 +144,10 @@ fn add_policy_review(
     if proposal.is_stale() {
         return Ok(reply);
     }
-    let base = validated_revision(
-        &proposal.committed_state,
-        proposal.base_revision,
-        &ctx.config_cache,
-    );
-    let ConfigReview {
-        access_changes,
-        problems,
-    } = review_config(base.as_deref(), next, Some(&ctx.identity.router));
-    let errors = problems.iter().filter(|it| it.is_error());
+    let (state, cache) = (&proposal.committed_state, &ctx.config_cache);
+    let base = validated_revision(state, proposal.base_revision, cache);
+    let review = review_config(base.as_deref(), next, Some(&ctx.identity.router));
+    let errors = review.problems.iter().filter(|it| it.is_error());
     let errors: Vec<_> = errors.map(ToString::to_string).collect();
     if !errors.is_empty() {
         return Err(refused(&format!(
@@ -161,9 +155,9 @@ fn add_policy_review(
             errors.join("\n")
         )));
     }
-    let warnings = next.warnings().iter().chain(&problems);
+    let warnings = next.warnings().iter().chain(&review.problems);
     Ok(CommitConfigReply {
-        access: access_changes,
+        access: review.access_changes,
         warnings: warnings.map(ToString::to_string).collect(),
         ..reply
     })
@@ -261,15 +255,16 @@ pub(crate) fn check_config(ctx: &NodeView, text: &str) -> Result<Arc<ValidatedCo
 /// Refuses a configuration that would put one of this node's interfaces out of service. Existing device problems do not
 /// block it.
 fn check_devices(ctx: &NodeView, next: &Valid) -> Result<(), ApiError> {
-    let mut obstacles = devices::device_errors(next, &ctx.identity);
+    let errors_of = |valid: &Valid| devices::device_errors(valid, &ctx.identity);
+    let mut obstacles = errors_of(next);
     if obstacles.is_empty() {
         return Ok(());
     }
     let committed = running::load_committed(&ctx.cluster.control.state(), &ctx.config_cache);
-    let committed = committed.and_then(Result::ok);
-    let committed =
-        committed.map(|committed| devices::device_errors(&committed.valid, &ctx.identity));
-    let mut known = devices::device_errors(&ctx.running_config.get().valid, &ctx.identity);
+    let committed = committed
+        .and_then(Result::ok)
+        .map(|it| errors_of(&it.valid));
+    let mut known = errors_of(&ctx.running_config.get().valid);
     known.extend(committed.unwrap_or_default());
     let known: Vec<_> = known.iter().map(ToString::to_string).collect();
     obstacles.retain(|obstacle| !known.contains(&obstacle.to_string()));
@@ -297,15 +292,12 @@ fn isolated_peer_name(ctx: &NodeView) -> Option<String> {
 fn lagging_node_message(ctx: &NodeView, known: Revision, current: Revision) -> String {
     let storage = ctx.cluster.control.storage_health();
     let (why, next) = match storage.fault(ctx.clock.now()) {
-        Some(fault) => (fault, "free disk space, or commit on the other node"),
-        None => (
-            "it has not caught up yet".to_owned(),
-            "try again, or commit on the other node",
-        ),
+        Some(fault) => (fault, "free disk space"),
+        None => ("it has not caught up yet".to_owned(), "try again"),
     };
     format!(
         "revision {} is committed, and this node only knows revision {}: {why}; nothing was changed. Next: \
-         {next}",
+         {next}, or commit on the other node",
         current.0, known.0
     )
 }
@@ -317,7 +309,7 @@ fn restart_reasons(ctx: &NodeView, next: &Valid) -> Vec<String> {
     what.into_iter().collect()
 }
 
-/// Serves `show config`: the running configuration, or the named candidate.
+/// Serves `show config`: the running configuration, or the named candidate (a commit superseded after a partition).
 pub(crate) fn show_config_reply(
     ctx: &NodeView,
     candidate: Option<&str>,

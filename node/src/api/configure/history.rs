@@ -8,9 +8,8 @@ use ops::ApiError;
 use proto::ops::{
     CompareConfigReply, ConfigChange, ConfigHistoryReply, ConfigVersion, ConfirmConfigReply,
 };
-use raft_state::{
-    CommitAnnotation, ConfigRecord, ConfirmationState, ControlCommand, ControlOutcome, ControlState,
-};
+use raft_state::ConfirmationState::{Confirmed, Expired, Pending};
+use raft_state::{CommitAnnotation, ConfigRecord, ControlCommand, ControlOutcome, ControlState};
 use types::Revision;
 use types::access::Caller;
 
@@ -26,22 +25,15 @@ pub(crate) fn config_history_reply(ctx: &NodeView) -> ConfigHistoryReply {
     let reverted = ctx.running_config.get().reverted_revision;
     let row = |record: &ConfigRecord| {
         let annotation = committed.annotations().for_commit(record);
-        let trial = annotation
-            .and_then(|it| it.confirmation)
-            .map(|trial| match trial {
-                ConfirmationState::Pending { .. } if reverted == Some(record.revision) => {
-                    ("lapsed", None)
-                }
-                ConfirmationState::Pending { until_unix_ms }
-                    if record.revision == committed.revision() =>
-                {
-                    ("open", Some(until_unix_ms))
-                }
-                ConfirmationState::Pending { .. } | ConfirmationState::Confirmed => {
-                    ("confirmed", None)
-                }
-                ConfirmationState::Expired => ("lapsed", None),
-            });
+        let is_reverted = reverted == Some(record.revision);
+        let is_newest = record.revision == committed.revision();
+        let confirmation = annotation.and_then(|it| it.confirmation);
+        let trial = confirmation.map(|state| match state {
+            Pending { .. } if is_reverted => ("lapsed", None),
+            Pending { until_unix_ms } if is_newest => ("open", Some(until_unix_ms)),
+            Pending { .. } | Confirmed => ("confirmed", None),
+            Expired => ("lapsed", None),
+        });
         ConfigVersion {
             revision: record.revision.0,
             author: record.author.clone(),
@@ -94,13 +86,13 @@ pub(crate) async fn confirm_config(ctx: &Api, by: Caller) -> Result<ConfirmConfi
     };
     let outcome = ctx.view.cluster.control.propose(command).await;
     let outcome = outcome.map_err(|error| propose_api_error(&error))?;
-    if outcome == ControlOutcome::Confirmation(Some(ConfirmationState::Confirmed)) {
+    if outcome == ControlOutcome::Confirmation(Some(Confirmed)) {
         return Ok(ConfirmConfigReply {
             revision: revision.0,
             ..ConfirmConfigReply::default()
         });
     }
-    let is_late = outcome == ControlOutcome::Confirmation(Some(ConfirmationState::Expired));
+    let is_late = outcome == ControlOutcome::Confirmation(Some(Expired));
     let why = if is_late {
         "was not confirmed in time, and is rolled back"
     } else {
@@ -158,10 +150,7 @@ pub(crate) fn config_change_row(change: &Change) -> ConfigChange {
 
 /// Whether the newest commit still awaits confirmation or its rollback.
 pub(super) fn is_unconfirmed(known: &ControlState) -> bool {
-    matches!(
-        known.confirmation_state(),
-        Some(ConfirmationState::Pending { .. } | ConfirmationState::Expired)
-    )
+    matches!(known.confirmation_state(), Some(Pending { .. } | Expired))
 }
 
 /// Fails if a user who may change only part of the configuration (`is_confined`) would confirm another user's pending

@@ -44,10 +44,8 @@ pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
         ));
     }
     if old.protocols != new.protocols {
-        sentences.push(
-            "Routes: the routing stack is reconfigured, which may affect its neighbours."
-                .to_owned(),
-        );
+        let note = "Routes: the routing stack is reconfigured, which may affect its neighbours.";
+        sentences.push(note.to_owned());
     }
     if (&old.monitoring.retention, &old.monitoring.profiles)
         != (&new.monitoring.retention, &new.monitoring.profiles)
@@ -119,35 +117,24 @@ fn health_check_warning(ctx: &NodeView, router: &Router) -> Option<String> {
 fn session_impact(ctx: &NodeView, both: [&Valid; 2], routers: [&Router; 2]) -> Vec<String> {
     let shares = ctx.records.traffic.cloned();
     let all = shares.total.sessions;
-    let sessions_of = |family, names: &BTreeSet<String>| -> u64 {
-        let named = shares
-            .stats_of_family(family)
-            .filter(|(name, _)| names.contains(name.as_str()));
-        named.map(|(_, it)| it.sessions).sum()
+    let sentence = |family, label: &str, names: BTreeSet<String>| {
+        let stats = shares.stats_of_family(family);
+        let named = stats.filter(|(name, _)| names.contains(name.as_str()));
+        let affected: u64 = named.map(|(_, it)| it.sessions).sum();
+        let names = format_names(&names);
+        (affected > 0).then(|| {
+            format!("Sessions: {affected} of {all} belong to {label}{names}, and are re-evaluated.")
+        })
     };
-    let mut sentences = Vec::new();
     let services = both.map(|it| it.authority().services.iter());
     let mut services = changed_names(services, |it| it.name.to_string());
     let lists = routers.map(|it| it.service_routes.iter());
     services.extend(changed_names(lists, |it| it.service.to_string()));
-    let affected = sessions_of(MetricFamily::ByService, &services);
-    if affected > 0 {
-        sentences.push(format!(
-            "Sessions: {affected} of {all} belong to {}, and are re-evaluated.",
-            format_names(&services)
-        ));
-    }
     let tenants = both.map(|it| it.authority().tenants.iter());
     let tenants = changed_names(tenants, |it| it.name.to_string());
-    let affected = sessions_of(MetricFamily::ByTenant, &tenants);
-    if affected > 0 {
-        sentences.push(format!(
-            "Sessions: {affected} of {all} belong to the tenants {}, and are re-evaluated.",
-            format_names(&tenants)
-        ));
-    }
-
-    sentences
+    let services = sentence(MetricFamily::ByService, "", services);
+    let tenants = sentence(MetricFamily::ByTenant, "the tenants ", tenants);
+    services.into_iter().chain(tenants).collect()
 }
 
 /// Describes the change in disk use of the metric history. Assumes that the peer has as many series as this node.
@@ -191,11 +178,9 @@ fn changed_names<T: PartialEq>(
         }
         by_name
     });
-    old.keys()
-        .chain(new.keys())
-        .filter(|name| old.get(*name) != new.get(*name))
-        .cloned()
-        .collect()
+    let names = old.keys().chain(new.keys());
+    let changed = names.filter(|name| old.get(*name) != new.get(*name));
+    changed.cloned().collect()
 }
 
 fn format_names(names: &BTreeSet<String>) -> String {

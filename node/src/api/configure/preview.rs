@@ -6,11 +6,11 @@ use config::edit::{MergeSide, diff, merge};
 use config::secrets::{fill_placeholders, hide};
 use config::{Candidate, Problem};
 use ops::ApiError;
-use proto::ops::{ConfigConflict, ConfigProblem, PreviewConfigReply, PreviewConfigRequest};
+use proto::ops::{ConfigProblem, PreviewConfigReply, PreviewConfigRequest};
 use types::Revision;
 
 use super::history::{history_record, parse_config_record, validated_revision};
-use super::proposal::{MAX_LISTED_CHANGES, apply_edits, config_change_rows};
+use super::proposal::{apply_edits, config_change_rows, conflict_rows};
 use crate::process::format::refused;
 use crate::review::review_config;
 use crate::status::NodeView;
@@ -35,21 +35,9 @@ pub(crate) fn preview_config(
     }
     if request.rebase && base != revision {
         let newest = parse_config_record(history_record(state, revision)?)?.with_secrets_masked();
-        let merged = merge(
-            &original,
-            &parse_candidate(&reply.text)?,
-            &newest,
-            MergeSide::Ours,
-        );
-        let conflicts = merged.conflicts.into_iter().take(MAX_LISTED_CHANGES);
-        reply.conflicts = conflicts
-            .map(|it| ConfigConflict {
-                path: it.path,
-                base: it.base,
-                yours: it.ours,
-                running: it.theirs,
-            })
-            .collect();
+        let ours = parse_candidate(&reply.text)?;
+        let merged = merge(&original, &ours, &newest, MergeSide::Ours);
+        reply.conflicts = conflict_rows(merged.conflicts);
         (reply.base, reply.text, original) =
             (revision.0, config::render(&merged.candidate), newest);
     }

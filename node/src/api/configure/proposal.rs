@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::Candidate;
-use config::edit::{Change, Edit, conflicts, diff};
+use config::edit::{Change, Conflict, Edit, conflicts, diff};
 use config::secrets::{SECRET_MASK, hide, restore};
 use ops::{ApiError, CommitParams};
 use proto::ops::{CommitConfigReply, ConfigChange, ConfigCommit, ConfigConflict};
@@ -19,7 +19,7 @@ use crate::configuration::cache::ConfigCache;
 use crate::process::format::refused;
 
 /// Maximum number of changes or conflicts in a reply, and of edits in a request.
-pub(super) const MAX_LISTED_CHANGES: usize = 1_000;
+const MAX_LISTED_CHANGES: usize = 1_000;
 /// The allowed range of a `commit confirmed` timeout.
 const CONFIRM_TIMEOUT_RANGE: std::ops::RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_hours(24);
@@ -61,10 +61,8 @@ impl CommitProposal {
             ));
         }
         let text = if let Some(back) = commit.rollback_commits {
-            let earlier = base_revision
-                .0
-                .checked_sub(back.into())
-                .filter(|it| *it > 0);
+            let earlier = base_revision.0.checked_sub(back.into());
+            let earlier = earlier.filter(|it| *it > 0);
             let too_far = || {
                 refused(&format!(
                     "no configuration exists {back} commits before revision {}",
@@ -77,10 +75,8 @@ impl CommitProposal {
             }
             record.text.clone()
         } else if !commit.edits.is_empty() {
-            apply_edits(
-                parsed_revision(known, base_revision, &cache)?,
-                &commit.edits,
-            )?
+            let base = parsed_revision(known, base_revision, &cache)?;
+            apply_edits(base, &commit.edits)?
         } else {
             // If the base has left the history, use the running configuration: the commit should fail as stale, not for
             // missing secrets.
@@ -141,16 +137,9 @@ impl CommitProposal {
             ),
             [Err(_), _] | [_, Err(_)] => Default::default(),
         };
-        let conflicts = conflicts.into_iter().take(MAX_LISTED_CHANGES);
-        let conflicts = conflicts.map(|it| ConfigConflict {
-            path: it.path,
-            base: it.base,
-            yours: it.ours,
-            running: it.theirs,
-        });
         CommitConfigReply {
             since: commits_since(known, self.base_revision),
-            conflicts: conflicts.collect(),
+            conflicts: conflict_rows(conflicts),
             ..self.build_reply("stale", known, &changes)
         }
     }
@@ -173,10 +162,8 @@ impl CommitProposal {
 
     /// The parsed configuration, or an empty one if the text is invalid.
     fn parsed_config(&self) -> Candidate {
-        self.cache
-            .validate(&self.text)
-            .map(|it| it.tree.clone())
-            .unwrap_or_default()
+        let validated = self.cache.validate(&self.text);
+        validated.map(|it| it.tree.clone()).unwrap_or_default()
     }
 }
 
@@ -185,15 +172,25 @@ pub(super) fn config_change_rows(changes: &[Change]) -> Vec<ConfigChange> {
     listed.map(config_change_row).collect()
 }
 
+pub(super) fn conflict_rows(conflicts: Vec<Conflict>) -> Vec<ConfigConflict> {
+    let listed = conflicts.into_iter().take(MAX_LISTED_CHANGES);
+    let rows = listed.map(|it| ConfigConflict {
+        path: it.path,
+        base: it.base,
+        yours: it.ours,
+        running: it.theirs,
+    });
+    rows.collect()
+}
+
 fn parsed_revision(
     known: &ControlState,
     revision: Revision,
     cache: &ConfigCache,
 ) -> Result<Candidate, ApiError> {
     let record = history_record(known, revision)?;
-    cache
-        .get(&record.text)
-        .map_or_else(|| parse_config_record(record), |it| Ok(it.tree.clone()))
+    let cached = cache.get(&record.text);
+    cached.map_or_else(|| parse_config_record(record), |it| Ok(it.tree.clone()))
 }
 
 /// Refuses a commit that depends on a base revision which this node has not received yet.
@@ -248,15 +245,12 @@ pub(crate) fn apply_edits(mut tree: Candidate, lines: &[String]) -> Result<Strin
 /// The commits after `base` that are still in the history. Their checksums exclude secrets, which could otherwise be
 /// guessed.
 fn commits_since(state: &ControlState, base: Revision) -> Vec<ConfigCommit> {
-    state
-        .history()
-        .iter()
-        .filter(|record| record.revision > base)
-        .map(|record| ConfigCommit {
-            revision: record.revision.0,
-            author: record.author.clone(),
-            at_unix_ms: record.at_unix_ms,
-            text_checksum: Checksum::of_bytes(0, hide(&record.text).as_bytes()).to_string(),
-        })
-        .collect()
+    let later = state.history().iter().filter(|it| it.revision > base);
+    let rows = later.map(|record| ConfigCommit {
+        revision: record.revision.0,
+        author: record.author.clone(),
+        at_unix_ms: record.at_unix_ms,
+        text_checksum: Checksum::of_bytes(0, hide(&record.text).as_bytes()).to_string(),
+    });
+    rows.collect()
 }

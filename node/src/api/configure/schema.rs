@@ -14,13 +14,7 @@ fn schema_item(entry: &SchemaEntry) -> SchemaItem {
     let (kind, details) = match entry.item {
         Item::Branch(branch) if branch.keys.is_empty() => ("container", SchemaItem::default()),
         Item::Branch(_) => ("list", SchemaItem::default()),
-        Item::Leaf(leaf) if entry.is_key => (
-            "key",
-            SchemaItem {
-                required: true,
-                ..leaf_value_schema(leaf)
-            },
-        ),
+        Item::Leaf(leaf) if entry.is_key => ("key", leaf_value_schema(leaf)),
         Item::Leaf(leaf) if leaf.is_list() => ("leaf-list", leaf_value_schema(leaf)),
         Item::Leaf(leaf) => ("leaf", leaf_value_schema(leaf)),
     };
@@ -29,6 +23,7 @@ fn schema_item(entry: &SchemaEntry) -> SchemaItem {
         depth: entry.depth.try_into().unwrap_or(u32::MAX),
         kind: kind.to_owned(),
         help: entry.item.help().to_owned(),
+        required: details.required || kind == "key",
         ..details
     }
 }

@@ -22,10 +22,8 @@ pub(super) async fn session_loss_messages(ctx: &NodeView, next: &Arc<Valid>) -> 
     let (next, view) = (Arc::clone(next), ctx.clone());
     let compiling = tokio::task::spawn_blocking(move || {
         let leases = view.running_config.get().leases.clone();
-        crate::api::flows::compile_forwarding_state(
-            &view,
-            &next.with_leases(&view.identity.router, &leases),
-        )
+        let next = next.with_leases(&view.identity.router, &leases);
+        crate::api::flows::compile_forwarding_state(&view, &next)
     });
     let Ok(Ok((topology, routing))) = compiling.await else {
         return Vec::new();
@@ -39,10 +37,8 @@ pub(super) async fn session_loss_messages(ctx: &NodeView, next: &Arc<Valid>) -> 
             }
         }
     });
-    let is_complete = matches!(
-        tokio::time::timeout(SESSION_SCAN_TIMEOUT, scan).await,
-        Ok(Ok(()))
-    );
+    let scanned = tokio::time::timeout(SESSION_SCAN_TIMEOUT, scan).await;
+    let is_complete = matches!(scanned, Ok(Ok(())));
     let sample = if is_complete { "" } else { "a sample of " };
     let sentence = |(effect, count)| {
         let effect = match effect {

@@ -33,9 +33,8 @@ pub(super) fn parse_unicast(text: &str) -> Result<IpAddr, ApiError> {
             || it.is_loopback()
             || *it == Ipv4Addr::BROADCAST)
     };
-    text.parse()
-        .ok()
-        .filter(is_unicast)
+    let address = text.parse().ok().filter(is_unicast);
+    address
         .ok_or_else(|| ApiError::refused(format!("'{text}' is not a routable unicast IP address")))
 }
 

@@ -33,6 +33,7 @@ impl CaptureSlot {
         request: StartCaptureRequest,
     ) -> Result<CaptureReply, ApiError> {
         let giid = request.interface.map(|it| find_interface(view, &it));
+        let (max_bytes, duration_s) = (request.max_bytes, request.duration_s);
         let options = CaptureOptions {
             interface: giid.transpose()?,
             only_dropped: request.dropped,
@@ -43,18 +44,9 @@ impl CaptureSlot {
                 14..=MAX_SNAP_LENGTH,
             )?,
             max_packets: number_in_range("the count", request.count, 10_000, 1..=10_000_000)?,
-            max_bytes: number_in_range(
-                "the size in bytes",
-                request.max_bytes,
-                16 << 20,
-                1024..=1 << 30,
-            )?,
-            duration: Duration::from_secs(number_in_range(
-                "the duration in seconds",
-                request.duration_s,
-                60,
-                1..=86_400,
-            )?),
+            max_bytes: number_in_range("the size in bytes", max_bytes, 16 << 20, 1024..=1 << 30)?,
+            duration: number_in_range("the duration in seconds", duration_s, 60, 1..=86_400)
+                .map(Duration::from_secs)?,
             filter: filter::compile_pcap_filter(&request.filter).await?,
         };
         let mut slot = self.0.lock();

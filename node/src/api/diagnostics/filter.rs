@@ -33,11 +33,8 @@ pub(super) async fn compile_pcap_filter(expression: &str) -> Result<Filter, ApiE
         .stdin(Stdio::null())
         .kill_on_drop(true);
     let output = tokio::time::timeout(TCPDUMP_TIMEOUT, tcpdump.output()).await;
-    match output.map_err(|_| {
-        ApiError::refused(
-            "tcpdump did not compile the filter in time; use addresses instead of host names",
-        )
-    })? {
+    let late = "tcpdump did not compile the filter in time; use addresses instead of host names";
+    match output.map_err(|_| ApiError::refused(late))? {
         Ok(output) if output.status.success() => {
             Filter::parse(&String::from_utf8_lossy(&output.stdout)).map_err(ApiError::refused)
         }

@@ -34,7 +34,9 @@ struct PingSeries {
 
 impl PingSeries {
     fn new(
-        [count, size, timeout_ms, interval_ms]: [Option<u32>; 4],
+        count: Option<u32>,
+        size: Option<u32>,
+        [timeout_ms, interval_ms]: [Option<u32>; 2],
         dont_fragment: bool,
     ) -> Result<Self, ApiError> {
         let count: u32 = number_in_range("the count", count, 4, 1..=100)?;
@@ -77,13 +79,8 @@ pub(super) async fn ping_from_router(
     view: &NodeView,
     request: PingRequest,
 ) -> Result<PingReply, ApiError> {
-    let numbers = [
-        request.count,
-        request.size,
-        request.timeout_ms,
-        request.interval_ms,
-    ];
-    let series = PingSeries::new(numbers, request.dont_fragment)?;
+    let timing = [request.timeout_ms, request.interval_ms];
+    let series = PingSeries::new(request.count, request.size, timing, request.dont_fragment)?;
     let overrides = [request.source, request.interface, request.gateway];
     let (path, hop) = route_echo_request(view, &request.destination, overrides)?;
     let probes = series.run(view, path).await?;
@@ -98,13 +95,8 @@ pub(super) async fn service_ping(
     view: &NodeView,
     request: ServicePingRequest,
 ) -> Result<PingReply, ApiError> {
-    let numbers = [
-        request.count,
-        request.size,
-        request.timeout_ms,
-        request.interval_ms,
-    ];
-    let series = PingSeries::new(numbers, request.dont_fragment)?;
+    let timing = [request.timeout_ms, request.interval_ms];
+    let series = PingSeries::new(request.count, request.size, timing, request.dont_fragment)?;
     let destination = parse_unicast(&request.destination)?;
     let source = parse_in_family_of(request.source.as_deref(), destination)?;
     let source = match (source, &request.tenant) {
@@ -201,15 +193,11 @@ pub(super) fn route_echo_request(
     [source, egress, gateway]: [Option<String>; 3],
 ) -> Result<(EchoPath, Hop), ApiError> {
     let destination = parse_unicast(destination)?;
-    let via = (
-        egress.map(|it| find_interface(view, &it)).transpose()?,
-        parse_in_family_of(gateway.as_deref(), destination)?,
-    );
+    let egress = egress.map(|it| find_interface(view, &it)).transpose()?;
+    let via = (egress, parse_in_family_of(gateway.as_deref(), destination)?);
     let source = parse_in_family_of(source.as_deref(), destination)?;
-    let route = view
-        .data_plane
-        .ping()
-        .select_route(destination, source, via);
+    let ping = view.data_plane.ping();
+    let route = ping.select_route(destination, source, via);
     let (source, hop) = route.map_err(ApiError::refused)?;
     let path = EchoPath {
         source,

@@ -33,14 +33,9 @@ pub(super) async fn run_traceroute(
             payload_len: 32,
             dont_fragment: false,
         };
-        let count = if has_ended.load(Relaxed) {
-            0
-        } else {
-            PROBES_PER_HOP
-        };
-        let probes =
-            try_join_all((0..count).map(|_| send_echo_request(view, path, options, timeout)))
-                .await?;
+        let count = PROBES_PER_HOP * usize::from(!has_ended.load(Relaxed));
+        let requests = (0..count).map(|_| send_echo_request(view, path, options, timeout));
+        let probes = try_join_all(requests).await?;
         has_ended.fetch_or(probes.iter().any(is_final_hop), Relaxed);
         Ok::<_, ApiError>(TracerouteHop {
             ttl: ttl.into(),

@@ -23,10 +23,8 @@ impl Handler<DropCandidatesRequest> for Api {
             let (why, is_outcome_unknown) = match drop_candidate(self, name.as_str().into()).await {
                 Ok(ControlOutcome::CandidateDropped) => continue,
                 Ok(other) => (other.to_string(), false),
-                Err(error) => (
-                    error.to_string(),
-                    matches!(error, ProposeError::Unknown { .. }),
-                ),
+                Err(error @ ProposeError::Unknown { .. }) => (error.to_string(), true),
+                Err(error) => (error.to_string(), false),
             };
             let reason = match names.get(..done) {
                 None | Some([]) => why,

@@ -54,9 +54,8 @@ impl Handler<DrillRequest> for Api {
         };
         let (reply, ended) = oneshot::channel();
         let stopped = || ApiError::NotRunning { subsystem: "drill" };
-        self.drill_requests
-            .offer((request, reply))
-            .map_err(|_| stopped())?;
+        let offered = self.drill_requests.offer((request, reply));
+        offered.map_err(|_| stopped())?;
         let metrics = ended.await.map_err(|_| stopped())?;
         let metrics = metrics.map_err(|error| ApiError::refused(&error))?;
         await_current_health(&self.view).await;

@@ -25,7 +25,7 @@ enum QuorumRecovery {
     ForceQuorum,
     /// Force a quorum even if the peer is reachable.
     ForceQuorumDespitePeer,
-    /// Unfreeze a frozen node. The operator confirms that the peer is off.
+    /// Force a quorum on a node that refuses commits under the `freeze` policy. The operator confirms the peer is off.
     Unfreeze,
 }
 
@@ -96,15 +96,11 @@ fn check_force_quorum(
     let discards_peer_commits =
         request != QuorumRecovery::Unfreeze && ctx.cluster.control.peer_lost_later_generation();
     if has_quorum(ctx) && !discards_peer_commits {
-        let reason = match request {
-            QuorumRecovery::ForceQuorum | QuorumRecovery::ForceQuorumDespitePeer => {
-                raft::ForceQuorumError::HasQuorum.to_string()
-            }
-            QuorumRecovery::Unfreeze => {
-                "this node is not frozen: the control group has a quorum".to_owned()
-            }
-        };
-        return Err(ApiError::Refused { reason });
+        return Err(if request == QuorumRecovery::Unfreeze {
+            ApiError::refused("this node is not frozen: the control group has a quorum")
+        } else {
+            ApiError::refused(raft::ForceQuorumError::HasQuorum)
+        });
     }
     let peer_seen: Vec<_> = view.peer_seen_on.iter().map(Name::as_str).collect();
     let peer_seen =

@@ -36,15 +36,14 @@ impl Handler<MaintenanceRequest> for Api {
             return Ok(MaintenanceReply::default());
         }
         if !(1..=MaintenanceWindows::MAX_DURATION_MS).contains(&time) {
-            let reason = "maintenance lasts for seven days at most".to_owned();
-            return Err(ApiError::Refused { reason });
+            return Err(ApiError::refused(
+                "maintenance lasts for seven days at most",
+            ));
         }
-        if why.len() > MaintenanceWindows::MAX_TEXT_BYTES || why.contains(ops::is_nonprinting) {
+        let max_bytes = MaintenanceWindows::MAX_TEXT_BYTES;
+        if why.len() > max_bytes || why.contains(ops::is_nonprinting) {
             // The reason is shown on other operators' terminals.
-            let reason = format!(
-                "the reason must be one line of at most {} bytes",
-                MaintenanceWindows::MAX_TEXT_BYTES
-            );
+            let reason = format!("the reason must be one line of at most {max_bytes} bytes");
             return Err(ApiError::Refused { reason });
         }
         let (switchovers, _turn) = plan_switchovers(self, force)?;
@@ -169,10 +168,8 @@ pub(crate) fn check_peer_not_in_maintenance(ctx: &NodeView) -> Result<(), ApiErr
     if let Some(peer) = ctx.identity.peer()
         && let Some(window) = state.maintenance_windows().active_for(peer.id, now)
     {
-        let reason = format!(
-            "node {} is in maintenance, by {}",
-            peer.name, window.started_by
-        );
+        let (name, by) = (&peer.name, &window.started_by);
+        let reason = format!("node {name} is in maintenance, by {by}");
         return Err(ApiError::NeedsForce { reason });
     }
     Ok(())

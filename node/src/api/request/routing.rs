@@ -42,21 +42,19 @@ impl Handler<ClearBgpRequest> for Api {
     ) -> Result<ClearBgpReply, ApiError> {
         let (by, soft) = (call.caller.to_string(), request.soft);
         let is_all = request.neighbor.eq_ignore_ascii_case("all");
-        let neighbor = (!is_all)
-            .then(|| request.neighbor.parse::<IpAddr>())
-            .transpose();
-        let neighbor =
-            neighbor.map_err(|_| ApiError::invalid("neighbor must be an IP address or 'all'"))?;
+        let neighbor = (!is_all).then(|| request.neighbor.parse::<IpAddr>());
+        let invalid = |_| ApiError::invalid("neighbor must be an IP address or 'all'");
+        let neighbor = neighbor.transpose().map_err(invalid)?;
         let view = self.view.routing.cloned();
         let protocols = view.intent.protocols.as_ref();
         if protocols.is_none_or(|it| it.bgp.is_none()) {
             return Err(refused("BGP is not configured"));
         }
         let stack = view.stack.ok_or_else(|| refused(NOT_ACTIVE_MESSAGE))?;
-        let reset = if soft {
-            BgpResetMode::Soft
+        let (reset, kind) = if soft {
+            (BgpResetMode::Soft, "established BGP session")
         } else {
-            BgpResetMode::Hard
+            (BgpResetMode::Hard, "BGP neighbor")
         };
         let mut neighbors = Vec::new();
         for session in &stack.status.observation.sessions {
@@ -71,14 +69,8 @@ impl Handler<ClearBgpRequest> for Api {
             }
         }
         if neighbors.is_empty() {
-            let kind = if soft {
-                "established BGP session"
-            } else {
-                "BGP neighbor"
-            };
-            return Err(refused(&format!(
-                "no {kind} matches; see 'tandem show bgp summary'"
-            )));
+            let reason = format!("no {kind} matches; see 'tandem show bgp summary'");
+            return Err(ApiError::Refused { reason });
         }
         Ok(ClearBgpReply {
             neighbors,

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use forwarding::Stopped;
 use ops::{ApiError, CallContext, Handler, SessionFilter};
 use proto::ops::{DeleteSessionsReply, DeleteSessionsRequest};
 use types::SessionId;
@@ -10,6 +9,7 @@ use types::SessionId;
 use crate::api::Api;
 use crate::api::error::needs_force_error;
 use crate::peer::rpc::Request;
+use crate::process::format::data_plane_stopped;
 use crate::status::NodeView;
 
 /// The maximum number of session IDs in one delete request to the peer.
@@ -35,13 +35,11 @@ impl Handler<DeleteSessionsRequest> for Api {
         let filter = SessionFilter::try_from(request).map_err(ApiError::invalid)?;
         let view = &self.view;
         let mut pending = matching_sessions(view, &filter).await?;
-        let (mut reply, mut deadline) = (
-            DeleteSessionsReply::default(),
-            view.clock.now() + DELETE_TIMEOUT,
-        );
+        let mut reply = DeleteSessionsReply::default();
+        let mut deadline = view.clock.now() + DELETE_TIMEOUT;
         while !pending.is_empty() && reply.warning.is_none() {
             let local = view.data_plane.flows().delete_sessions(&pending).await;
-            let local = local.map_err(data_plane_stopped_error)?;
+            let local = local.map_err(data_plane_stopped)?;
             reply.deleted += local.deleted;
             let mut left = local.replicas;
             left.extend(delete_on_peer(self, &pending, &mut reply).await);
@@ -65,11 +63,10 @@ async fn matching_sessions(
     filter: &SessionFilter,
 ) -> Result<Vec<SessionId>, ApiError> {
     let mut pending = Vec::new();
-    let listed = view
-        .data_plane
-        .sessions()
-        .list(|it| pending.extend(filter.matches(&it.record).then_some(it.record.id)));
-    listed.await.map_err(data_plane_stopped_error)?;
+    let sessions = view.data_plane.sessions();
+    let listed =
+        sessions.list(|it| pending.extend(filter.matches(&it.record).then_some(it.record.id)));
+    listed.await.map_err(data_plane_stopped)?;
     // Sessions can outlive their service's name, so only an empty result is checked.
     if pending.is_empty()
         && let Some(name) = &filter.service
@@ -80,12 +77,6 @@ async fn matching_sessions(
         }
     }
     Ok(pending)
-}
-
-const fn data_plane_stopped_error(_: Stopped) -> ApiError {
-    ApiError::NotRunning {
-        subsystem: "data plane",
-    }
 }
 
 /// Requests the peer to delete `sessions`, and adds its count or a warning to `reply`. Returns the sessions of which it
@@ -101,11 +92,8 @@ async fn delete_on_peer(
     }
     for batch in sessions.chunks(MAX_SESSIONS_PER_REQUEST) {
         let request = Request::DeleteSessions(batch.to_vec());
-        let answer = ctx
-            .peer
-            .call::<(u64, Vec<SessionId>)>(request, DELETE_TIMEOUT);
-        match answer.await {
-            Ok((deleted, replicas)) => {
+        match ctx.peer.call(request, DELETE_TIMEOUT).await {
+            Ok::<(u64, Vec<SessionId>), _>((deleted, replicas)) => {
                 reply.deleted += deleted;
                 left.extend(replicas);
             }

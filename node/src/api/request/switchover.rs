@@ -1,7 +1,6 @@
 //! `tandem request ha switchover`: makes the peer active without losing packets or sessions.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use ::ha::verdict::{Check, CheckFailure};
 use ::vrrp::GroupStatus;
@@ -13,15 +12,14 @@ use types::{Instant, NodeId, PeerState, SwitchoverReason};
 use super::maintenance::check_peer_not_in_maintenance;
 use crate::api::Api;
 use crate::api::error::needs_force_error;
+use crate::process::format::micros;
 use crate::redundancy::placement::{local_priority, peer_priority};
 use crate::roles::switchover::{
-    GroupRole, SwitchoverError, SwitchoverOutcome, failover_target, makes_switchover_unsafe,
+    GroupRole, SWITCHOVER_TIMEOUT, SwitchoverError, SwitchoverOutcome, failover_target,
+    makes_switchover_unsafe,
 };
 use crate::status::NodeView;
 use crate::status::ha::{await_current_health, failed_check_row};
-
-/// Time limit for the peer to take the active role, which needs one round trip.
-const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 const NO_SHARED_ADDRESSES_MESSAGE: &str =
     "this router shares no addresses with another node: there is no role to switch over";
@@ -33,7 +31,7 @@ const SHUTTING_DOWN_MESSAGE: &str =
 pub(crate) struct SwitchoverPlan {
     pub(crate) role: GroupRole,
     pub(crate) target_node: NodeId,
-    /// The failed health checks, most severe first.
+    /// The failed checks of `show ha`, most severe first.
     pub(crate) failed_checks: Vec<FailedCheck>,
 }
 
@@ -69,9 +67,8 @@ impl Handler<SwitchoverRequest> for Api {
                     taken.map_err(|error| partial_switchover_error(error, &reply.groups))?;
                 reply.taken_after_us = reply.taken_after_us.max(Some(taken));
             }
-            reply
-                .groups
-                .extend(self.view.roles.display_label(&switchover.role));
+            let label = self.view.roles.display_label(&switchover.role);
+            reply.groups.extend(label);
             reply.checks = switchover.failed_checks;
         }
         Ok(reply)
@@ -113,14 +110,14 @@ pub(crate) fn plan_switchover(
     force: bool,
 ) -> Result<SwitchoverPlan, ApiError> {
     let status = role.redundancy.status();
-    let failover_target = failover_target(&status)
+    let peer = failover_target(&status)
         .map_err(|obstacle| ApiError::refused(switchover_error_message(ctx, obstacle, &status)))?;
     let failed = ctx.health.get().verdict_report.failed.clone();
     // A link that is down only on this node is a reason to switch over, not an obstacle.
     let is_reason_to_go = |failed: &CheckFailure| {
         failed.check == Check::Interfaces
-            && failover_target.links_down() == 0
-            && failover_target.penalty <= status.penalty
+            && peer.links_down() == 0
+            && peer.penalty <= status.penalty
     };
     let would_lose =
         |failed: &CheckFailure| makes_switchover_unsafe(failed) && !is_reason_to_go(failed);
@@ -129,14 +126,11 @@ pub(crate) fn plan_switchover(
         check_peer_not_in_maintenance(ctx)?;
         check_switchover_is_safe(&severe)?;
     }
+    let failed = severe.into_iter().chain(minor);
     Ok(SwitchoverPlan {
         role: role.clone(),
-        target_node: failover_target.node,
-        failed_checks: severe
-            .into_iter()
-            .chain(minor)
-            .map(failed_check_row)
-            .collect(),
+        target_node: peer.node,
+        failed_checks: failed.map(failed_check_row).collect(),
     })
 }
 
@@ -156,9 +150,7 @@ pub(crate) async fn hand_over(
         await_current_health(&ctx.view).await;
     }
     match outcome {
-        SwitchoverOutcome::Taken(handover) if !role.is_active() => {
-            Ok(u64::try_from(handover.duration.as_micros()).unwrap_or(u64::MAX))
-        }
+        SwitchoverOutcome::Taken(handover) if !role.is_active() => Ok(micros(handover.duration)),
         SwitchoverOutcome::Taken(_) | SwitchoverOutcome::Returned => {
             Err(ApiError::refused(format!(
                 "node {to} did not stay active, and this node is active again; forwarding continued"
@@ -196,12 +188,7 @@ fn switchover_error_message(
                 "{obstacle}, and the other node is not known to be active: see 'tandem show ha'"
             )
         }
-        (
-            SwitchoverError::NotActive
-            | SwitchoverError::PeerUnreachable
-            | SwitchoverError::NotReady(_),
-            _,
-        ) => obstacle.to_string(),
+        _ => obstacle.to_string(),
     }
 }
 

@@ -28,11 +28,9 @@ pub(crate) fn running_config_writer(
     data_directory: &Path,
     running: watch::Receiver<RunningConfig>,
 ) -> impl Actor + use<> {
+    let path = data_directory.join(RUNNING_CONFIG_FILE);
     ConfigFileWriter {
-        file: (
-            data_directory.join(RUNNING_CONFIG_FILE),
-            files::ReadAccess::Owner,
-        ),
+        file: (path, files::ReadAccess::Owner),
         description: "the copy of the running configuration",
         render: |it: &RunningConfig| it.record.text.clone(),
         running,

@@ -8,12 +8,9 @@ use vrrp::{Handover, SIMULATED_FAILURE_INTERVALS, TransitionCause};
 
 use super::{DETECTION_TOLERANCE, DrillError};
 use crate::process::format;
-use crate::roles::switchover::{GroupRole, SwitchoverOutcome};
+use crate::roles::switchover::{GroupRole, SWITCHOVER_TIMEOUT, SwitchoverOutcome};
 
-/// How long to wait for the peer to become active after a switchover or a simulated link failure.
-const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The event that a drill simulates.
+/// The event that a failover drill simulates.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum DrillScenario {
     Switchover,
@@ -30,10 +27,8 @@ impl DrillScenario {
             Self::Switchover => "switchover".to_owned(),
             Self::NodeFailure => "node".to_owned(),
             Self::LinkFailure(interface) => {
-                format!(
-                    "link {}",
-                    format::interface_display_name(data_plane, interface)
-                )
+                let name = format::interface_display_name(data_plane, interface);
+                format!("link {name}")
             }
         }
     }

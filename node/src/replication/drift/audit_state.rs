@@ -17,7 +17,7 @@ pub(crate) struct AuditState {
     /// of the listing.
     pub(super) pending_listing: Option<(Vec<usize>, Vec<SuspectSession>, Instant)>,
     pub(super) inbound_lag: LagMeter,
-    /// Whether this node was active at the last audit, and the state generation then.
+    /// Whether this node was active at the last audit, and the generation (lifetime) of the state group then.
     role_and_generation: (bool, u64),
     pub(super) stable_since: Instant,
     /// Samples of the total number of refused session changes, taken during the last minute.
@@ -64,10 +64,7 @@ impl AuditState {
         {
             self.refusal_samples.pop_front();
         }
-        let before = self
-            .refusal_samples
-            .front()
-            .map_or(refused, |(_, count)| *count);
-        refused.saturating_sub(before)
+        let oldest = self.refusal_samples.front();
+        oldest.map_or(0, |(_, count)| refused.saturating_sub(*count))
     }
 }

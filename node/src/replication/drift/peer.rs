@@ -29,18 +29,13 @@ impl SessionAuditor {
             return false;
         };
         let known = status.peer.as_ref().map(|peer| peer.received_at);
-        let Some((report, received_at)) =
-            status_message::latest_if_new(&self.cluster.state, peer.id, known)
-        else {
+        let latest = status_message::latest_if_new(&self.cluster.state, peer.id, known);
+        let Some((report, received_at)) = latest else {
             return false;
         };
         let monitor = &mut audit_state.peer_monitor;
-        let equality = monitor.sample(
-            committed,
-            &report.installed,
-            DigestPrecision::InFlight,
-            received_at,
-        );
+        let precision = DigestPrecision::InFlight;
+        let equality = monitor.sample(committed, &report.installed, precision, received_at);
         let known = status.peer.as_ref();
         let before = known.and_then(|peer| peer.state_matches);
         let contradicted_at = known.and_then(|peer| peer.mismatch_at);

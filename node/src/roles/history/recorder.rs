@@ -105,9 +105,8 @@ impl RoleRecorder {
         let state = self.control.state();
         missing.retain(|change| !state.role_changes().is_recorded_or_expired(change));
         let retry_at = (!missing.is_empty()).then(|| now + HISTORY_RETRY_INTERVAL);
-        let complete_at = incomplete
-            .iter()
-            .map(|it| it.decided + FIRST_PACKET_TIMEOUT);
+        let incomplete = incomplete.iter();
+        let complete_at = incomplete.map(|it| it.decided + FIRST_PACKET_TIMEOUT);
         self.history_retry_at = complete_at.chain(retry_at).min();
         for change in missing {
             let command = ControlCommand::RecordRoleChange(change);

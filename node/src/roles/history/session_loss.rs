@@ -111,10 +111,8 @@ impl SessionLossMonitor {
     }
 
     fn finish_measurement(&self, measurement: &LossMeasurement) -> FailoverImpact {
-        let (before, now) = (
-            &measurement.start_counters,
-            self.data_plane.status().counters(),
-        );
+        let before = &measurement.start_counters;
+        let now = self.data_plane.status().counters();
         let committed = self.cluster.state.total_digest().sessions;
         let lacking = committed.saturating_sub(now.sessions);
         FailoverImpact {

@@ -29,7 +29,7 @@ pub(super) fn policy_entries(router: &Router, node: &Node) -> Vec<FirewallEntry>
         ..entry_to_router("built-in", name, "allow")
     });
     let mut all = Vec::from(exempt);
-    let interfaces = plan::all_network_interfaces(node);
+    let interfaces = plan::network_interfaces(node);
     let forwarders = interfaces.clone().filter(|it| it.dns_forwarder);
     let forwarders: Vec<_> = forwarders.map(|it| &it.name).collect();
     if !forwarders.is_empty() {

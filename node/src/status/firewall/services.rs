@@ -39,11 +39,7 @@ pub(super) fn in_match_order<'a>(
             by_length.entry(length).or_default().push(prefix);
         }
         let mut by_width = BTreeMap::<_, Vec<_>>::new();
-        for it in service
-            .transports
-            .iter()
-            .flat_map(plan::policy::compile_transports)
-        {
+        for it in plan::policy::compile_transports(&service.transports) {
             let width = it.ports.len();
             by_width.entry(width).or_default().push(transport_text(&it));
         }
@@ -105,12 +101,10 @@ impl ServiceMatch<'_> {
         let access = running.access.rules();
         let row = |(position, rule): (usize, &session::policy::RuleLabel)| {
             let line = access.get(position);
-            let is_default = line.is_none();
+            let (is_default, source) = (line.is_none(), line.and_then(source_text));
             FirewallEntry {
                 action: action_text(rule.allows).to_owned(),
-                source: line
-                    .and_then(source_text)
-                    .unwrap_or_else(|| "any".to_owned()),
+                source: source.unwrap_or_else(|| "any".to_owned()),
                 hits: Some(hits.of_rule(rule)),
                 options: Vec::from_iter(is_default.then(|| "default".to_owned())),
                 ..common.clone()

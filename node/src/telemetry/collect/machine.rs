@@ -82,9 +82,8 @@ fn first_number_after(text: &str, name: &str) -> Option<f64> {
 /// System-wide memory, CPU, paging and socket metrics. `file` returns the content of a path below `/proc`.
 fn system_measures(file: impl Fn(&str) -> String) -> Vec<Measurement> {
     let mut all = memory_measures(&file("meminfo"));
-    all.extend(
-        first_number_after(&file("uptime"), "").map(|it| kinds::SYSTEM_UPTIME.measurement(&[], it)),
-    );
+    let uptime = first_number_after(&file("uptime"), "");
+    all.extend(uptime.map(|it| kinds::SYSTEM_UPTIME.measurement(&[], it)));
     if let [user, nice, system, idle, iowait, irq, softirq, steal, ..] =
         *numbers_after(&file("stat"), "cpu ")
     {
@@ -109,13 +108,12 @@ fn system_measures(file: impl Fn(&str) -> String) -> Vec<Measurement> {
         all.extend(kinds::PAGING_OPERATIONS.by_attribute(&[], "system.paging.direction", ways));
     }
     let sockets = file("self/net/sockstat") + &file("self/net/sockstat6");
-    let transports = [("tcp", "TCP"), ("udp", "UDP")]
-        .into_iter()
-        .filter_map(|(word, name)| {
-            let [v4, v6] = ["", "6"]
-                .map(|family| first_number_after(&sockets, &format!("{name}{family}: inuse")));
-            Some((word, v4? + v6.unwrap_or(0.0)))
-        });
+    let transports = [("tcp", "TCP"), ("udp", "UDP")].into_iter();
+    let transports = transports.filter_map(|(word, name)| {
+        let [v4, v6] =
+            ["", "6"].map(|family| first_number_after(&sockets, &format!("{name}{family}: inuse")));
+        Some((word, v4? + v6.unwrap_or(0.0)))
+    });
     all.extend(kinds::CONNECTIONS.by_attribute(&[], "network.transport", transports));
     all
 }
@@ -139,19 +137,11 @@ fn memory_measures(meminfo: &str) -> Vec<Measurement> {
     }
     let swap = bytes("SwapTotal").zip(bytes("SwapFree"));
     let huge = count("HugePages_Total").zip(count("HugePages_Free"));
-    for (pool, state, usage, utilization) in [
-        (
-            swap,
-            "system.paging.state",
-            &kinds::PAGING_USAGE,
-            &kinds::PAGING_UTILIZATION,
-        ),
-        (
-            huge,
-            "system.memory.linux.hugepages.state",
-            &kinds::HUGEPAGES_USAGE,
-            &kinds::HUGEPAGES_UTILIZATION,
-        ),
+    let swap_kinds = [&kinds::PAGING_USAGE, &kinds::PAGING_UTILIZATION];
+    let huge_kinds = [&kinds::HUGEPAGES_USAGE, &kinds::HUGEPAGES_UTILIZATION];
+    for (pool, state, [usage, utilization]) in [
+        (swap, "system.paging.state", swap_kinds),
+        (huge, "system.memory.linux.hugepages.state", huge_kinds),
     ] {
         let Some((total, free)) = pool else { continue };
         let states = [("used", total - free), ("free", free)];
@@ -175,9 +165,8 @@ fn process_measures(now: Instant) -> Vec<Measurement> {
     let threads = first_number_after(&read_or_empty("/proc/self/status"), "Threads:");
     all.extend(threads.map(|it| kinds::THREADS.measurement(&[], it)));
     // Skip the descriptor that reads the directory itself.
-    let open = std::fs::read_dir("/proc/self/fd")
-        .ok()
-        .map(|it| it.skip(1).count());
+    let descriptors = std::fs::read_dir("/proc/self/fd").ok();
+    let open = descriptors.map(|it| it.skip(1).count());
     all.extend(open.map(|it| kinds::FILE_DESCRIPTORS.measurement(&[], it)));
     if let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) {
         let seconds = |time: TimeVal| count_to_f64(time.num_microseconds().unsigned_abs()) / 1e6;

@@ -5,7 +5,7 @@ use telemetry::{Measurement, kinds};
 use vrrp::frame::Invalid;
 use vrrp::{LinkStatus, MemberStatus};
 
-use super::{ERROR_TYPE_KEY, INTERFACE_KEY};
+use super::{DIRECTION_KEY, ERROR_TYPE_KEY, INTERFACE_KEY};
 use crate::status::NodeView;
 use crate::telemetry::micros_to_seconds;
 
@@ -13,7 +13,6 @@ use crate::telemetry::micros_to_seconds;
 const VERDICT_LABELS: &[&str] = &["protected", "degraded", "unprotected", "maintenance", "no_quorum", "split_brain"];
 /// The VRRP states of RFC 9568 §6.4.
 const VRRP_STATES: &[&str] = &["initialize", "backup", "active"];
-const DIRECTION_KEY: &str = "network.io.direction";
 
 pub(super) fn ha_measures(ctx: &NodeView) -> Vec<Measurement> {
     let judgement = ctx.health.get().verdict_report.clone();
@@ -56,10 +55,8 @@ fn peer_measures(ctx: &NodeView) -> Vec<Measurement> {
 fn raft_measures(ctx: &NodeView) -> Vec<Measurement> {
     let (control, state) = (&ctx.cluster.control, &ctx.cluster.state);
     let on_disk = control.status().group.to_string();
-    let mut all = vec![kinds::RAFT_FSYNC.measurement(
-        &[("group", &on_disk)],
-        control.storage_health().sync_durations,
-    )];
+    let syncs = control.storage_health().sync_durations;
+    let mut all = vec![kinds::RAFT_FSYNC.measurement(&[("group", &on_disk)], syncs)];
     for (status, stats) in [
         (control.status(), control.stats()),
         (state.status(), state.stats()),
@@ -82,9 +79,7 @@ fn raft_measures(ctx: &NodeView) -> Vec<Measurement> {
 fn ha_link_measures(link: &LinkStatus) -> Vec<Measurement> {
     let named = [("link", link.name.as_str())];
     let bytes = forwarding::byte_counts_by_address(link.local.ip());
-    let mut all = bytes
-        .map(|it| kinds::LINK_IO.by_direction(&named, it))
-        .unwrap_or_default();
+    let mut all = bytes.map_or_else(Vec::new, |it| kinds::LINK_IO.by_direction(&named, it));
     all.push(kinds::LINK_RTT.measurement(&named, link.round_trips));
     all
 }

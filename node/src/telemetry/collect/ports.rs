@@ -28,9 +28,8 @@ impl PortSampler {
         let mut devices = BTreeMap::<_, Vec<_>>::new();
         for it in interfaces {
             let drops = [it.traffic.rx_drops, it.traffic.tx_drops];
-            all.extend(
-                kinds::NETWORK_DROPS.by_direction(&[(INTERFACE_KEY, it.name.as_str())], drops),
-            );
+            let labels = [(INTERFACE_KEY, it.name.as_str())];
+            all.extend(kinds::NETWORK_DROPS.by_direction(&labels, drops));
             devices.entry(it.device.as_str()).or_default().push(it);
         }
         let table = read_or_empty("/proc/self/net/dev");
@@ -43,20 +42,15 @@ impl PortSampler {
             let packets: [u64; 2] = [sum(|it| it.rx_packets), sum(|it| it.tx_packets)];
             all.extend(kinds::PORT_PACKETS.by_direction(named, packets));
             all.push(kinds::PORT_UP.measurement(named, u64::from(is_up)));
-            all.extend(hw_status_measures(
-                named,
-                if is_up { "ok" } else { "failed" },
-            ));
+            let state = if is_up { "ok" } else { "failed" };
+            all.extend(hw_status_measures(named, state));
             if let Some(errors @ [rx, tx]) = parse_device_errors(&table, device) {
                 all.extend(kinds::NETWORK_ERRORS.by_direction(&[(INTERFACE_KEY, device)], errors));
                 all.push(kinds::HW_ERRORS.measurement(named, rx + tx));
             }
-            if let Some(limit) =
-                forwarding::link_speed_mbps(device).map(|mbit| f64::from(mbit) * 1e6 / 8.0)
-            {
-                let rate = before
-                    .get(device)
-                    .and_then(|then| max_byte_rate(*then, (bytes, now)));
+            if let Some(mbps) = forwarding::link_speed_mbps(device) {
+                let (limit, last) = (f64::from(mbps) * 1e6 / 8.0, before.get(device));
+                let rate = last.and_then(|then| max_byte_rate(*then, (bytes, now)));
                 all.push(kinds::PORT_LIMIT.measurement(named, limit));
                 all.extend(rate.map(|it| kinds::PORT_UTILIZATION.measurement(named, it / limit)));
             }
@@ -82,9 +76,8 @@ fn max_byte_rate(
     (before, then): ([u64; 2], Instant),
     (bytes, now): ([u64; 2], Instant),
 ) -> Option<f64> {
-    let more = bytes[0]
-        .checked_sub(before[0])?
-        .max(bytes[1].checked_sub(before[1])?);
+    let received = bytes[0].checked_sub(before[0])?;
+    let more = received.max(bytes[1].checked_sub(before[1])?);
     (now > then).then(|| count_to_f64(more) / (now - then).as_secs_f64())
 }
 

@@ -7,13 +7,10 @@ use telemetry::{Measurement, kinds};
 
 /// The sensor metrics of all chips in the hwmon directory `class`. A virtual machine has none.
 pub(super) fn read_sensors(class: &Path) -> Vec<Measurement> {
-    let files = directory_entries(class)
-        .into_iter()
-        .flat_map(|chip| directory_entries(&chip));
-    files
-        .filter_map(|it| sensor_measures(&it))
-        .flatten()
-        .collect()
+    let chips = directory_entries(class).into_iter();
+    let files = chips.flat_map(|chip| directory_entries(&chip));
+    let sensors = files.filter_map(|it| sensor_measures(&it));
+    sensors.flatten().collect()
 }
 
 /// The `hw.status` metric, one-hot encoded for `state`.
@@ -57,9 +54,8 @@ fn sensor_measures(file: &Path) -> Option<Vec<Measurement>> {
         ("hw.name", &format!("{chip} {label}")),
     ];
     let is_set = |flag| of(flag).is_some_and(|it| it != "0");
-    let reading = of(item)
-        .and_then(|it| it.parse::<f64>().ok())
-        .filter(|_| !is_set("fault"));
+    let reading = of(item).and_then(|it| it.parse::<f64>().ok());
+    let reading = reading.filter(|_| !is_set("fault"));
     let state = match reading {
         None => "failed",
         Some(_) if is_set("alarm") || is_set("crit_alarm") => "degraded",

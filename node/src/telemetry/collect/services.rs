@@ -9,12 +9,11 @@ use recovery::{HubStats, RecoveryAttempt};
 use telemetry::{Measurement, kinds};
 use types::alarm::Severity;
 
-use super::ERROR_TYPE_KEY;
+use super::{DIRECTION_KEY, ERROR_TYPE_KEY};
 use crate::status::NodeView;
 use crate::telemetry::{JournalReader, Telemetry};
 
 const SEVERITY_KEY: &str = "tandem.alarm.severity";
-const DIRECTION_KEY: &str = "network.io.direction";
 /// Maps the journal's name of an alarm change to the label of the resulting state.
 const ALARM_STATE_LABELS: [(&str, &str); 3] = [
     ("add", "raised"),
@@ -25,15 +24,12 @@ const ALARM_STATE_LABELS: [(&str, &str); 3] = [
 pub(super) fn service_measures(ctx: &NodeView) -> Vec<Measurement> {
     let (kept, short) = (*ctx.records.store_stats.get(), [("tier", "short")]);
     let journal = Arc::clone(&ctx.records.snapshot.get().view);
+    let (calls, dropped) = (ctx.web.calls_in_progress(), ctx.records.dropped_entries());
     let mut all = vec![
         kinds::STATS_SAMPLE_DURATION.measurement(&short, kept.write_times),
         kinds::SAMPLES_LATE.measurement(&short, kept.late_samples),
-        kinds::HTTP_ACTIVE_REQUESTS
-            .measurement(&[("url.scheme", "https")], ctx.web.calls_in_progress()),
-        kinds::EVENTS_LOST.measurement(
-            &[(ERROR_TYPE_KEY, "queue_full")],
-            ctx.records.dropped_entries(),
-        ),
+        kinds::HTTP_ACTIVE_REQUESTS.measurement(&[("url.scheme", "https")], calls),
+        kinds::EVENTS_LOST.measurement(&[(ERROR_TYPE_KEY, "queue_full")], dropped),
     ];
     all.extend(websocket_measures(&ctx.web.hub_stats()));
     all.extend(journal_measures(&journal));
@@ -42,10 +38,9 @@ pub(super) fn service_measures(ctx: &NodeView) -> Vec<Measurement> {
 
 /// Records the outcome and duration of a commit request.
 pub(crate) fn count_commit(ctx: &Telemetry, outcome: &str, took: Duration) {
-    ctx.accumulator
-        .add(&kinds::COMMITS, &[("outcome", outcome)], 1.0);
-    ctx.accumulator
-        .record_duration(&kinds::COMMIT_DURATION, &[("outcome", outcome)], took);
+    let (metrics, labels) = (&ctx.accumulator, [("outcome", outcome)]);
+    metrics.add(&kinds::COMMITS, &labels, 1.0);
+    metrics.record_duration(&kinds::COMMIT_DURATION, &labels, took);
 }
 
 fn websocket_measures(now: &HubStats) -> Vec<Measurement> {
@@ -54,25 +49,19 @@ fn websocket_measures(now: &HubStats) -> Vec<Measurement> {
         ("detached", now.detached_sessions),
         ("claimed", now.pending_recoveries),
     ];
-    let sent = [(DIRECTION_KEY, "transmit")];
-    let channels = || {
-        now.counters
-            .channels()
-            .map(|(name, it)| (name.as_str(), it))
-    };
+    let (sent, counters) = ([(DIRECTION_KEY, "transmit")], &now.counters);
+    let channels = || counters.channels().map(|(name, it)| (name.as_str(), it));
     let events: u64 = channels().map(|(_, it)| it.messages).sum();
     let messages = channels().map(|(name, it)| (name, it.messages));
     let conflated = channels().map(|(name, it)| (name, it.conflated));
     [
         kinds::WS_SESSIONS.by_attribute(&[], "state", states),
         kinds::WS_MESSAGES.by_attribute(&sent, "channel", messages),
-        kinds::WS_MESSAGES
-            .by_direction(&[], [now.counters.requests, now.counters.messages - events]),
+        kinds::WS_MESSAGES.by_direction(&[], [counters.requests, counters.messages - events]),
         kinds::WS_CONFLATED.by_attribute(&[], "channel", conflated),
         // Rate-limited attempts are rejected unprocessed, so they have no duration.
         vec![
-            kinds::WS_RECOVERIES
-                .measurement(&[("outcome", "rate_limited")], now.counters.rate_limited),
+            kinds::WS_RECOVERIES.measurement(&[("outcome", "rate_limited")], counters.rate_limited),
         ],
     ]
     .concat()

@@ -54,11 +54,8 @@ pub(super) fn session_measures(ctx: &NodeView) -> Vec<Measurement> {
         ("port_collision", counts.nat_collisions),
     ];
     all.extend(kinds::SESSION_ERRORS.by_attribute(&[], ERROR_TYPE_KEY, errors));
-    all.extend(kinds::SESSION_RECORDS_LOST.by_attribute(
-        &[],
-        ERROR_TYPE_KEY,
-        lost_record_counts(ctx),
-    ));
+    let lost = lost_record_counts(ctx);
+    all.extend(kinds::SESSION_RECORDS_LOST.by_attribute(&[], ERROR_TYPE_KEY, lost));
     let active = ctx.records.traffic.get().sessions_by_transport;
     for (transport, active) in Transport::ALL.into_iter().zip(active) {
         let by = [(TRANSPORT_KEY, transport.as_str())];
@@ -75,9 +72,8 @@ pub(super) fn session_measures(ctx: &NodeView) -> Vec<Measurement> {
     };
     for why in Ending::ALL {
         let error = Some((ERROR_TYPE_KEY, why.as_str())).filter(|_| why != Ending::Finished);
-        all.push(
-            kinds::SESSIONS_CLOSED.measurement(error.as_slice(), summed(&|it| it.ended_count(why))),
-        );
+        let closed = summed(&|it| it.ended_count(why));
+        all.push(kinds::SESSIONS_CLOSED.measurement(error.as_slice(), closed));
     }
     let modified =
         Modification::ALL.map(|how| (how.as_str(), summed(&|it| it.modified_count(how))));
