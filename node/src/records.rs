@@ -209,7 +209,7 @@ pub(crate) fn events_after<'a>(
             .or_insert_with(|| format!("{}-{:x}", event.node, event.incarnation));
         if cursor.is_unread(epoch, event.sequence) {
             let (epoch, offset) = (epoch.clone(), event.sequence);
-            let (_, position) = news.push_mut((event, Position { epoch, offset }));
+            let (_, position) = news.push_mut((&**event, Position { epoch, offset }));
             cursor.advance(position);
         }
     }

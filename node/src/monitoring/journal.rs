@@ -239,7 +239,8 @@ impl JournalActor {
         if std::mem::take(&mut self.is_changed) {
             self.snapshot.send_modify(|snapshot| {
                 snapshot.journal = Arc::new(self.journal.clone());
-                snapshot.view = Arc::new(JournalView::replay(&self.journal));
+                let view = JournalView::replay_sharing(&self.journal, &snapshot.view);
+                snapshot.view = Arc::new(view);
                 snapshot.audit_entry_count = self.audit_entry_count;
             });
         }

@@ -67,7 +67,8 @@ pub(crate) fn answer_events(
         let may_read = with_audit || !matches!(it.topic, Topic::Audit | Topic::Config);
         may_read && it.unix_ms >= from && topic.is_none_or(|topic| topic == it.topic.as_str())
     };
-    let wanted: Vec<_> = journal.events.iter().filter(is_wanted).collect();
+    let events = journal.events.iter().map(Arc::as_ref);
+    let wanted: Vec<_> = events.filter(is_wanted).collect();
     let row = |it: &&alarms::Event| event_row(ctx, it, shelves.as_ref());
     let older = match filter.limit {
         0 => 0,

@@ -99,7 +99,7 @@ fn event_log_record(ctx: &Telemetry, event: &alarms::Event) -> EventRecord {
         (Topic::Routing, _) => ("tandem.routing.state", event.severity),
         (Topic::System, _) => ("tandem.system.state", event.severity),
     };
-    let name = match &event.change {
+    let name = match event.change.as_deref() {
         Some(StateChange::Role { .. }) => "tandem.vrrp.transition",
         Some(StateChange::Conflict { .. }) => "tandem.ha.split_brain",
         Some(StateChange::Link { .. }) => "tandem.interface.state",

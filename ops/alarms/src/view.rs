@@ -1,6 +1,7 @@
 //! Replays a journal to derive the active alarms and the event log.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use types::alarm::Severity;
 
@@ -49,7 +50,7 @@ pub struct Event {
     /// A one-line description of the event.
     pub message: String,
     /// The event's machine-readable state change, if it has one.
-    pub change: Option<StateChange>,
+    pub change: Option<Box<StateChange>>,
 }
 
 impl Event {
@@ -76,16 +77,27 @@ pub struct JournalView {
     /// The currently active alarms.
     pub alarms: BTreeMap<AlarmKey, Alarm>,
     /// The events, oldest first. A second node that starts or stops reporting an active alarm causes no event.
-    pub events: Vec<Event>,
+    pub events: Vec<Arc<Event>>,
 }
 
 impl JournalView {
     /// Builds the view by replaying `journal`.
     pub fn replay(journal: &Journal) -> Self {
+        Self::replay_sharing(journal, &Self::default())
+    }
+
+    /// Builds the view by replaying `journal`, and shares the events that `previous` has too. Readers keep older views,
+    /// which then cost only a pointer per event.
+    pub fn replay_sharing(journal: &Journal, previous: &Self) -> Self {
         let mut view = Self::default();
+        let mut known = previous.events.iter().peekable();
         for entry in journal.entries() {
-            let event = view.apply_entry(entry);
-            view.events.extend(event);
+            let Some(event) = view.apply_entry(entry) else {
+                continue;
+            };
+            while known.next_if(|it| it.sequence < event.sequence).is_some() {}
+            let same = known.next_if(|it| ***it == event).cloned();
+            view.events.push(same.unwrap_or_else(|| Arc::new(event)));
         }
         view
     }
@@ -106,7 +118,7 @@ impl JournalView {
                 ..event(it.topic, it.severity, &it.message)
             }),
             EntryPayload::Changed(it, change) => Some(Event {
-                change: Some(change.clone()),
+                change: Some(Box::new(change.clone())),
                 ..event(it.topic, it.severity, &it.message)
             }),
             EntryPayload::Holds { key, message } => {
@@ -143,5 +155,33 @@ impl JournalView {
                 })
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::journal::{Author, EventNote, SequenceParity};
+
+    #[test]
+    fn views_share_their_events_after_a_write_to_a_full_journal() {
+        let author = Author {
+            node: "a".to_owned(),
+            life: 1,
+        };
+        let write = |journal: &mut Journal| {
+            let note = EventNote::new(Topic::System, "started");
+            journal.write(&author, SequenceParity::Odd, 0, note.into());
+        };
+        let mut journal = Journal::default();
+        for _ in 0..Journal::CAPACITY {
+            write(&mut journal);
+        }
+        let old = JournalView::replay(&journal);
+        write(&mut journal);
+        let new = JournalView::replay_sharing(&journal, &old);
+        assert_eq!(new, JournalView::replay(&journal));
+        let copies = new.events.iter().filter(|it| Arc::strong_count(it) == 1);
+        assert_eq!(copies.count(), 1);
     }
 }
