@@ -33,9 +33,9 @@ pub fn configure_allocator() {
     #[cfg(target_env = "gnu")]
     // SAFETY: both settings only affect where later allocations are placed.
     unsafe {
-        // The threshold is larger than a batch of session changes, and smaller than sled's mostly unused histograms of
-        // 512 KiB.
-        libc::mallopt(libc::M_MMAP_THRESHOLD, 448 << 10);
+        // The threshold is larger than a typical batch of session changes, and smaller than the buffers that commits
+        // allocate and free: transmit queues and the control group's snapshots.
+        libc::mallopt(libc::M_MMAP_THRESHOLD, 128 << 10);
         libc::mallopt(libc::M_TRIM_THRESHOLD, 4 << 20);
     }
 }
@@ -115,6 +115,17 @@ pub fn raise_descriptor_limit() -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(all(target_env = "gnu", target_pointer_width = "64"))]
+    fn buffers_of_128_kib_do_not_grow_an_arena() {
+        configure_allocator();
+        // The first buffers may use up an arena's free space.
+        let buffers: Vec<_> = (0..256).map(|_| vec![0_u8; 128 << 10]).collect();
+        // A block with its own mapping follows a 16-byte header at the start of a page.
+        let is_mapped = |it: &Vec<u8>| it.as_ptr().addr() % 4_096 == 16;
+        assert!(buffers.iter().skip(128).all(is_mapped));
+    }
 
     #[test]
     fn cold_pages_lie_in_read_only_mappings_and_hold_no_constant() {
