@@ -54,6 +54,9 @@ impl FailureDetector {
         for (state, link) in self.links.iter_mut().zip(links.clone()) {
             state.update(link.progress, best, now);
         }
+        if self.failed_addresses.is_empty() && !self.links.iter().any(|it| it.is_dead) {
+            return None;
+        }
         let all = self.links.iter().zip(links.clone());
         let living = all.filter_map(|(state, link)| (!state.is_dead).then_some(link.peer_address));
         let is_dead =
