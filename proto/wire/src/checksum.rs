@@ -177,7 +177,12 @@ pub(crate) fn initial_sum(src: IpAddr, dst: IpAddr, protocol: Protocol, len: usi
 }
 
 /// The sum of the pseudo-header. `None` if the addresses are of different families or the length exceeds 32 bits.
-fn pseudo_header_sum(src: IpAddr, dst: IpAddr, protocol: Protocol, length: usize) -> Option<Sum> {
+pub(crate) fn pseudo_header_sum(
+    src: IpAddr,
+    dst: IpAddr,
+    protocol: Protocol,
+    length: usize,
+) -> Option<Sum> {
     let length = u32::try_from(length).ok()?;
     match (src, dst) {
         (IpAddr::V4(src), IpAddr::V4(dst)) => {

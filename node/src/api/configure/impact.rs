@@ -119,8 +119,8 @@ fn session_impact(ctx: &NodeView, both: [&Valid; 2], routers: [&Router; 2]) -> V
     let all = shares.total.sessions;
     let sentence = |family, label: &str, names: BTreeSet<String>| {
         let stats = shares.stats_of_family(family);
-        let named = stats.filter(|(name, _)| names.contains(name.as_str()));
-        let affected: u64 = named.map(|(_, it)| it.sessions).sum();
+        let matching = stats.filter(|(name, _)| names.contains(name.as_str()));
+        let affected: u64 = matching.map(|(_, it)| it.sessions).sum();
         let names = format_names(&names);
         (affected > 0).then(|| {
             format!("Sessions: {affected} of {all} belong to {label}{names}, and are re-evaluated.")

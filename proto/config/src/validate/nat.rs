@@ -154,8 +154,8 @@ pub(super) fn taken_addresses<'a>(router: &Router<'a>) -> TakenAddresses<'a> {
 }
 
 fn next_hops<'a>(router: &Router<'a>) -> impl Iterator<Item = &'a Block> {
-    let routes = router.block.blocks(&SERVICE_ROUTE);
-    routes.flat_map(|it| it.blocks(&NEXT_HOP))
+    let blocks = router.block.blocks(&SERVICE_ROUTE);
+    blocks.flat_map(|it| it.blocks(&NEXT_HOP))
 }
 
 /// Checks that a NAT `prefix` contains no interface, utility, gateway or broadcast address. A dynamic pool may include
