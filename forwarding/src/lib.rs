@@ -62,7 +62,7 @@ pub use control::neighbors::NeighborsHandle;
 pub use control::ping::{EchoOrigin, EchoOutcome, EchoPath, PingError, PingHandle};
 pub use control::punt::{PuntHandle, PuntPort};
 pub use control::reconfigure::ConfigHandle;
-pub use control::replication::{PendingReport, ReplicationHandle};
+pub use control::replication::{PendingTableReport, ReplicationHandle};
 pub use control::reports::{
     DataPlaneCounters, DropCount, InterfaceRole, InterfaceStatus, MAX_NEIGHBORS,
     NAT_PORTS_PER_ADDRESS, ProcessorStatus, Traffic, WorkerTotals,
@@ -89,7 +89,7 @@ pub use model::routing::{NextHops, ProbeResult, ProbeTarget, Routing, RoutingPun
 pub use neighbors::advertiser::{Advertiser, AdvertiserPlan};
 pub use neighbors::conflicts::AddressConflict;
 pub use neighbors::table::{NeighborKey, NeighborMap};
-pub use peers::{PathCounter, PathCounters, PathSnapshot, Peers, RECOVERY_BOUNDS};
+pub use peers::{PathCounter, PathCounters, PathSnapshot, Peers, RECOVERY_TIME_BUCKETS};
 pub use pipeline::{Outcome, flow_of};
 pub use shard::flows::SessionDeletion;
 pub use shard::replicate::{RepairCounts, TableReport};

@@ -32,7 +32,7 @@ use support::{
     from_server, source_port,
 };
 use types::{EpochGate, GroupId, Instant};
-use xdp::{Flow, Flows, InterfaceSlot, Mode, NextHop, NextHopSlot, NextHops, Program};
+use xdp::{AttachMode, Flow, Flows, InterfaceSlot, NextHop, NextHopSlot, NextHops, Program};
 
 /// The ifindex of the loopback device in a new network namespace, which stands in for all three test interfaces.
 const LOOPBACK_IFINDEX: u32 = 1;
@@ -58,10 +58,12 @@ impl KernelFastPath {
         unshare(CloneFlags::CLONE_NEWNET).expect("root may have a network namespace of its own");
         let (mut program, control, next_hops) = Program::load(64).expect("root may load programs");
         let gate = EpochGate::closed();
-        gate.mirror_to(control.gate(GroupId::First, Instant::START).unwrap());
+        gate.mirror_to_kernel(control.epoch_fence(GroupId::First, Instant::START).unwrap());
         gate.open(EPOCH);
         control.set_generation(1);
-        let device = program.attach(LOOPBACK_IFINDEX, Mode::Generic).unwrap();
+        let device = program
+            .attach(LOOPBACK_IFINDEX, AttachMode::Generic)
+            .unwrap();
         let (tap, tc_device) = tap::Tap::attach(&mut program);
         let flows = program.flow_writer();
         Self {
@@ -112,12 +114,12 @@ impl KernelFastPath {
             self.next_hops.set(place, Some(next_hop));
             self.flows.put(&Flow {
                 ingress: device,
-                mac: entry.mac,
+                ingress_dst_mac: entry.mac,
                 ingress_key: entry.ingress_key,
                 egress_key: entry.egress_key,
                 next_hop: place,
                 generation: 1,
-                groups: entry.groups,
+                redundancy_groups: entry.groups,
             });
         }
         self.flows.flush().unwrap();

@@ -7,7 +7,7 @@ use anyhow::Result;
 use lab::cluster::Member;
 use lab::host::NetChange;
 use lab::sandbox::Sandbox;
-use lab::topology::pair_witness::{WITNESS_ADDRESS, net};
+use lab::topology::pair_witness::{WITNESS_ADDRESS, ip_prefix};
 use lab::topology::{QuorumMode, Side};
 
 use crate::pair::{Pair, PairOptions};
@@ -64,7 +64,7 @@ pub fn start_api_pair_with(
         },
     )?;
     let others: Vec<_> = (64..128)
-        .map(|host| NetChange::Address("ha0", net(Ipv4Addr::new(198, 18, 0, host), 24)))
+        .map(|host| NetChange::Address("ha0", ip_prefix(Ipv4Addr::new(198, 18, 0, host), 24)))
         .collect();
     pair.network.witness.apply(&others)?;
     wait::until_true("the nodes' certificates", || {

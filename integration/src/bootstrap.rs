@@ -12,12 +12,12 @@ use crate::{Pair, PairOptions, wait};
 
 impl Pair {
     /// Bootstraps a cluster on node A alone, and waits until that node is active.
-    pub fn bootstrapped(sandbox: &Sandbox, program: &str) -> Result<Self> {
-        Self::bootstrapped_with(sandbox, program, &|_, text| text.to_owned())
+    pub fn bootstrap_first_node(sandbox: &Sandbox, program: &str) -> Result<Self> {
+        Self::bootstrap_first_node_with(sandbox, program, &|_, text| text.to_owned())
     }
 
     /// Bootstraps a cluster on node A with configuration files changed by `edit`, and waits until that node is active.
-    pub fn bootstrapped_with(
+    pub fn bootstrap_first_node_with(
         sandbox: &Sandbox,
         program: &str,
         edit_file: &dyn Fn(&str, &str) -> String,

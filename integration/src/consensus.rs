@@ -19,11 +19,11 @@ pub struct ClusterStatus {
     /// The quorum state as printed: "settled", "waiting", "frozen", "surviving" or "yielding".
     pub quorum_state: String,
     /// The reasons why the quorum state is not "settled".
-    pub reasons: Vec<String>,
+    pub unsettled_reasons: Vec<String>,
     /// The recorded forced quorums.
     pub forced_quorums: Vec<ForcedQuorumRecord>,
     /// The names of the configurations that were saved as candidates when a forced quorum superseded their commits.
-    pub candidates: Vec<String>,
+    pub saved_candidate_configs: Vec<String>,
 }
 
 /// A forced quorum, as listed by `show cluster`.
@@ -72,12 +72,12 @@ impl ClusterStatus {
                 string_field(control, "founder"),
             ),
             quorum_state: string_field(quorum, "state"),
-            reasons: array_field(quorum, "reasons").iter().map(text).collect(),
+            unsettled_reasons: array_field(quorum, "reasons").iter().map(text).collect(),
             forced_quorums: array_field(object, "survivals")
                 .iter()
                 .map(ForcedQuorumRecord::from_json)
                 .collect(),
-            candidates: array_field(object, "candidates")
+            saved_candidate_configs: array_field(object, "candidates")
                 .iter()
                 .map(|one| string_field(one, "name"))
                 .collect(),
@@ -86,7 +86,9 @@ impl ClusterStatus {
 
     /// Whether one of the reasons for the quorum state contains `text`.
     pub fn has_reason(&self, text: &str) -> bool {
-        self.reasons.iter().any(|reason| reason.contains(text))
+        self.unsettled_reasons
+            .iter()
+            .any(|reason| reason.contains(text))
     }
 }
 
@@ -193,7 +195,7 @@ impl Pair {
     }
 
     /// Waits until both nodes report the same cluster status with the quorum state "settled".
-    pub fn wait_until_settled(&self) -> Result<ClusterStatus> {
+    pub fn wait_for_settled_quorum(&self) -> Result<ClusterStatus> {
         wait::until("both nodes to be settled", || {
             let [a, b] = Side::BOTH.map(|side| self.cluster_status(side));
             let (a, b) = (a?, b?);

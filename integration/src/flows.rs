@@ -32,7 +32,11 @@ pub fn authority_config(lines: &str) -> String {
 
 impl Pair {
     /// Starts a pair with the additional configuration `lines` below `config authority`. Also returns the active side.
-    pub fn with_settings(sandbox: &Sandbox, program: &str, lines: &str) -> Result<(Self, Side)> {
+    pub fn start_with_settings(
+        sandbox: &Sandbox,
+        program: &str,
+        lines: &str,
+    ) -> Result<(Self, Side)> {
         let more = authority_config(lines);
         let edit =
             |name: &str, text: &str| [text, if name == "site.conf" { &more } else { "" }].concat();

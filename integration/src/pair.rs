@@ -30,7 +30,7 @@ pub struct PairOptions<'a> {
     /// Whether the cluster has a witness, and what the nodes do when they lose their quorum.
     pub quorum_mode: QuorumMode,
     /// How interfaces are assigned to redundancy groups.
-    pub groups: GroupLayout,
+    pub group_layout: GroupLayout,
     /// A hook that receives the name and text of each generated file, and returns the text to write.
     pub edit_file: &'a dyn Fn(&str, &str) -> String,
 }
@@ -40,7 +40,7 @@ impl Default for PairOptions<'_> {
         Self {
             advertisement_ms: 100,
             quorum_mode: QuorumMode::Witness,
-            groups: GroupLayout::SingleGroup,
+            group_layout: GroupLayout::SingleGroup,
             edit_file: &|_, text| text.to_owned(),
         }
     }
@@ -77,7 +77,7 @@ impl Pair {
         let site = SiteOptions {
             advertisement_ms: options.advertisement_ms,
             quorum_mode: options.quorum_mode,
-            group_layout: options.groups,
+            group_layout: options.group_layout,
             ..SiteOptions::default()
         };
         for member in options.quorum_mode.members() {
@@ -126,7 +126,7 @@ impl Pair {
     }
 
     /// Uses the executable `program` for all later member starts and CLI commands.
-    pub fn use_program(&mut self, program: &str) {
+    pub fn set_executable(&mut self, program: &str) {
         self.program = program.into();
     }
 

@@ -130,7 +130,7 @@ impl Pair {
     }
 
     /// Applies `settings` below `config authority` in the CLI shell of node `side`, and commits them.
-    pub fn configure(&self, side: Side, settings: &[&str]) -> Result<()> {
+    pub fn commit_settings(&self, side: Side, settings: &[&str]) -> Result<()> {
         let lines: Vec<_> = settings
             .iter()
             .map(|it| format!("config authority {it}"))
@@ -155,7 +155,7 @@ impl Pair {
     }
 
     /// A node's configuration with its secrets, its commit history and its events.
-    pub fn stored_records(&self, side: Side) -> Result<Vec<Value>> {
+    pub fn config_history_and_events(&self, side: Side) -> Result<Vec<Value>> {
         let text = std::fs::read_to_string(
             self.member_dir(Member::Node(side))
                 .join("data/running.conf"),
@@ -166,12 +166,12 @@ impl Pair {
         Ok(records)
     }
 
-    /// Waits until `stored_records` of both nodes includes all of `records`. A record may have additional keys, and an
+    /// Waits until `config_history_and_events` of both nodes includes all of `records`. A record may have additional keys, and an
     /// event a revision that was null.
-    pub fn wait_for_records(&self, records: &[Value]) -> Result<()> {
+    pub fn wait_for_stored_records(&self, records: &[Value]) -> Result<()> {
         wait::until_true("the stored records", || {
             for side in Side::BOTH {
-                let found = self.stored_records(side)?;
+                let found = self.config_history_and_events(side)?;
                 for record in records.iter().filter_map(Value::as_object) {
                     let matches = |it: &Value| {
                         record.iter().all(|(key, value)| {

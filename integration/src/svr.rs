@@ -50,7 +50,7 @@ impl SvrSites {
         };
         let (branch, active) = Pair::start_all(sandbox, program, files)?;
         prepare_provider(&branch.network.server)?;
-        Self::with_hub(branch, active, program, options)
+        Self::start_hub_for(branch, active, program, options)
     }
 
     /// Starts a branch of two independent routers and its hub, and waits until all SVR paths are up.
@@ -65,10 +65,15 @@ impl SvrSites {
         };
         let files = |side, home: &_| svr_peers::dual_router_branch_files(side, home, site, options);
         let (branch, active) = Pair::start_dual_router(sandbox, program, files)?;
-        Self::with_hub(branch, active, program, options)
+        Self::start_hub_for(branch, active, program, options)
     }
 
-    fn with_hub(branch: Pair, active: Side, program: &str, options: SvrOptions) -> Result<Self> {
+    fn start_hub_for(
+        branch: Pair,
+        active: Side,
+        program: &str,
+        options: SvrOptions,
+    ) -> Result<Self> {
         let home = branch.directory().join("hub");
         let mut hub = Hub::build(&branch.network, Path::new(program), &home, options)?;
         hub.start()?;
@@ -77,13 +82,13 @@ impl SvrSites {
             branch,
             active,
         };
-        peers.wait_for_paths(["up"; 3])?;
+        peers.wait_for_path_states(["up"; 3])?;
         Ok(peers)
     }
 
     /// Waits until the branch router reports the `expected` statuses of its three SVR paths: provider link 1 over IPv4
     /// and IPv6, and link 2.
-    pub fn wait_for_paths(&self, expected: [&str; 3]) -> Result<()> {
+    pub fn wait_for_path_states(&self, expected: [&str; 3]) -> Result<()> {
         wait::until_true("the paths", || {
             let peers = self.branch.show(self.active, "peers")?;
             let statuses = array_field(&peers, "paths")

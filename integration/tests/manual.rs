@@ -50,7 +50,7 @@ fn metric_table_in_the_manual_matches_the_registry() {
         format!(
             "| `{}` | {labels} | {} | {} | {} |\n",
             it.id(),
-            if it.info.needs_profile {
+            if it.info.is_history_opt_in {
                 "detail"
             } else {
                 it.info.kind.as_str()

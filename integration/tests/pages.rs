@@ -5,7 +5,7 @@
 use std::fs::read_to_string;
 use std::path::PathBuf;
 
-use config::secrets::{fill_placeholders, hide};
+use config::secrets::{fill_placeholders, mask_secrets};
 
 use crate::architecture::workspace_root;
 
@@ -36,7 +36,7 @@ fn check_configuration(block: &str) -> Result<(), String> {
     ];
     let errors =
         bases.map(
-            |base| match config::parse(&fill_placeholders(&hide(&(base + block)))) {
+            |base| match config::parse(&fill_placeholders(&mask_secrets(&(base + block)))) {
                 Ok(candidate) => candidate.validate().err().map(|it| format!("{it:?}")),
                 Err(error) => Some(format!("{error:?}")),
             },

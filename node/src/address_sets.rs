@@ -32,7 +32,7 @@ use types::Instant;
 
 use self::fetcher::FetcherThread;
 use self::merge::MergedSets;
-use self::state::{AddressSetState, CopyIndex, FetchedCopy, SourceKey};
+use self::state::{AddressListIndex, AddressSetState, FetchedAddressList, SourceKey};
 use crate::configuration::running::RunningConfig;
 use crate::peer::replicator::Replicator;
 use crate::peer::rpc::PeerClient;
@@ -40,9 +40,9 @@ use crate::plan::firewall::FetchedAddresses;
 use crate::roles::GroupRoles;
 
 /// The minimum time between two address-set updates, each of which makes the data plane revalidate all sessions.
-const MERGE_INTERVAL: Duration = Duration::from_millis(500);
+const MIN_SET_UPDATE_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause before a failed fetcher thread starts again.
-const RESTART_DELAY: Duration = Duration::from_secs(2);
+const FETCHER_RESTART_DELAY: Duration = Duration::from_secs(2);
 /// The capacity of the address-set actor's mailbox. Senders wait while it is full.
 const MAILBOX_CAPACITY: usize = 64;
 
@@ -67,7 +67,7 @@ pub(crate) struct AddressSets {
     state: watch::Sender<AddressSetState>,
     merged: watch::Sender<MergedSets>,
     fetched: watch::Sender<FetchedAddresses>,
-    /// The hash of the peer's [`CopyIndex`], as sent in its last request.
+    /// The hash of the peer's [`AddressListIndex`], as sent in its last request.
     peer_index_digest: watch::Sender<u64>,
 }
 
@@ -77,8 +77,9 @@ impl AddressSets {
         let directory = data_directory.join(files::ADDRESS_SETS_DIRECTORY);
         let mut state = AddressSetState::default();
         state.configure(valid);
-        state.copies = files::read_copy_files(&directory, state.source_settings.keys());
-        let merged = MergedSets::default().remerge_changed(&state.sources_by_set, &state.copies);
+        state.copies = files::read_address_files(&directory, state.source_settings.keys());
+        let merged =
+            MergedSets::default().with_changed_sets_merged(&state.sources_by_set, &state.copies);
         Self {
             directory,
             state: watch::Sender::new(state),
@@ -111,7 +112,7 @@ impl AddressSets {
             peer: ctx.peer.clone(),
         };
         replicator.spawn_stream(stream, subsystem);
-        let writer = files::CopyFileWriter::new(self, sender.clone());
+        let writer = files::AddressFileWriter::new(self, sender.clone());
         subsystem.spawn_actor("address-set files", clock, writer);
         let actor = AddressSetActor {
             role_changes: ctx.roles.changes(),
@@ -144,13 +145,17 @@ enum AddressSetMessage {
     Reconfigure,
     /// The addresses that this node has fetched for a list or host name. The reply is an error if they exceed the total
     /// range limit.
-    Fetched(SourceKey, FetchedCopy, oneshot::Sender<Result<(), String>>),
+    Fetched(
+        SourceKey,
+        FetchedAddressList,
+        oneshot::Sender<Result<(), String>>,
+    ),
     /// A download or DNS lookup has ended, with its error, or `None` on success.
     FetchFinished(SourceKey, Option<String>),
     FetcherEnded(anyhow::Result<()>),
     /// The peer's index of fetched address lists, or `None` if the peer is unreachable.
-    PeerIndex(Option<CopyIndex>),
-    PeerCopy(SourceKey, FetchedCopy),
+    PeerIndex(Option<AddressListIndex>),
+    PeerCopy(SourceKey, FetchedAddressList),
     /// The fetched addresses were written to disk, with the error, or `None` on success.
     FilesWritten(Option<String>),
 }
@@ -209,7 +214,7 @@ impl Actor for AddressSetActor {
             self.state.fetch_results.clear();
             self.fetcher.iter_mut().for_each(FetcherThread::stop);
         }
-        self.state.update_differences(now);
+        self.state.update_peer_differences(now);
         if self.published.state.send_if_changed(self.state.clone()) {
             self.merge_at = Some(self.earliest_merge_at);
         }
@@ -238,13 +243,13 @@ impl AddressSetActor {
                     let error = format!("cannot open connections: {error:#}");
                     let keys = state.source_settings.keys().cloned();
                     state.fetch_results = keys.map(|key| (key, Some(error.clone()))).collect();
-                    self.fetcher_restart_at = Some(now + RESTART_DELAY);
+                    self.fetcher_restart_at = Some(now + FETCHER_RESTART_DELAY);
                 }
             }
             AddressSetMessage::PeerIndex(index) => state.peer_index = index,
             AddressSetMessage::PeerCopy(key, copy) => {
                 state.store_if_newer(&key, copy);
-                state.differs_since.remove(&key);
+                state.differs_from_peer_since.remove(&key);
             }
             AddressSetMessage::FilesWritten(error) => state.file_error = error,
         }
@@ -262,11 +267,11 @@ impl AddressSetActor {
     /// Merges the sources of each address-set, and publishes the result if any address has changed.
     async fn merge_and_publish(&mut self) {
         let (state, old) = (self.published.state.get(), self.published.merged.get());
-        let merge = move || old.remerge_changed(&state.sources_by_set, &state.copies);
+        let merge = move || old.with_changed_sets_merged(&state.sources_by_set, &state.copies);
         if let Ok(new) = tokio::task::spawn_blocking(merge).await {
             if !new.has_same_addresses(&self.published.merged.get()) {
                 self.published.fetched.send(new.ranges_by_set());
-                self.earliest_merge_at = self.ctx.clock.now() + MERGE_INTERVAL;
+                self.earliest_merge_at = self.ctx.clock.now() + MIN_SET_UPDATE_INTERVAL;
             }
             self.published.merged.send(new);
         }

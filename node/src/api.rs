@@ -23,17 +23,17 @@ use ops::{ApiError, CallContext, Handler};
 use runtime::MailboxSender;
 
 use crate::peer::rpc::PeerClient;
-use crate::records::Records;
+use crate::records::MonitoringStores;
 use crate::status::{NodeView, Query};
 use crate::telemetry::Telemetry;
 
-pub(crate) use diagnostics::capture::CaptureSlot;
+pub(crate) use diagnostics::capture::CurrentCapture;
 
 /// Implements the backend traits of `ops`, and owns the command senders. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Api {
     pub(crate) view: NodeView,
-    pub(crate) records: Records,
+    pub(crate) records: MonitoringStores,
     pub(crate) peer: PeerClient,
     pub(crate) telemetry: Telemetry,
     pub(crate) drill_requests: MailboxSender<crate::redundancy::drill::DrillJob>,
@@ -44,8 +44,8 @@ pub(crate) struct Api {
     /// operator out of the shell. Each runs one check at a time, because a check is memory-intensive and a failure must
     /// be counted before the next.
     pub(crate) authenticators: [Arc<tokio::sync::Mutex<access::Authenticator>>; 2],
-    pub(crate) pair_key: wire::PairKey,
-    pub(crate) capture: CaptureSlot,
+    pub(crate) pair_key: wire::SharedHmacKey,
+    pub(crate) capture: CurrentCapture,
 }
 
 impl<C: Query> Handler<C> for Api {

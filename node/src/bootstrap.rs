@@ -207,7 +207,7 @@ fn check_addresses(machine: &MachineArgs) -> anyhow::Result<()> {
         }
     }
     for link in &machine.ha_links {
-        if is_unassigned(&link.local) && !is_unassigned(&link.remote) {
+        if is_address_unassigned(&link.local) && !is_address_unassigned(&link.remote) {
             bail!(
                 "--ha-link {}={},{} has its ends the wrong way round: {} is this machine's own address, and comes first",
                 link.name,
@@ -221,7 +221,7 @@ fn check_addresses(machine: &MachineArgs) -> anyhow::Result<()> {
 }
 
 /// Whether `address` is not currently assigned to this machine.
-fn is_unassigned(address: &SocketAddr) -> bool {
+fn is_address_unassigned(address: &SocketAddr) -> bool {
     let bound = UdpSocket::bind((address.ip(), 0));
     bound.is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
 }
@@ -235,7 +235,7 @@ fn setup_warnings(machine: &MachineArgs) -> String {
 fn unassigned_address_warning(machine: &MachineArgs) -> String {
     let links = machine.ha_links.iter().map(|link| link.local);
     let own = machine.addresses.iter().copied().chain(links);
-    let absent = own.filter(is_unassigned);
+    let absent = own.filter(is_address_unassigned);
     let absent: BTreeSet<_> = absent.map(|own| own.ip().to_string()).collect();
     if absent.is_empty() {
         return String::new();

@@ -44,7 +44,7 @@ pub(crate) fn missing_default_route(
     running: &RunningConfig,
     site: &NodeIdentity,
 ) -> Option<String> {
-    let (router, node) = site.locate(&running.valid).ok()?;
+    let (router, node) = site.find_router_and_node(&running.valid).ok()?;
     let unbound = network_interfaces(node).find(|it| {
         it.dhcp == config::valid::Dhcp::Client && !running.leases.contains_key(&it.giid)
     })?;

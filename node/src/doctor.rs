@@ -57,7 +57,7 @@ pub(crate) async fn run_doctor(args: DoctorArgs) -> ExitCode {
         kernel::check_kernel(&mut report.start_check("kernel"));
         privileges::check_privileges(&site, node, &mut report.start_check("privileges"));
         let devices = devices::check_devices(&site, &mut report.start_check("devices")).await;
-        closed_ports::check_closed_ports(&site, &mut report.start_check("closed-ports"));
+        closed_ports::check_kernel_ip_disabled(&site, &mut report.start_check("closed-ports"));
         drivers::check_drivers(&devices, &mut report).await;
         managers::check_network_managers(&devices, &mut report.start_check("network-managers"))
             .await;

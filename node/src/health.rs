@@ -21,7 +21,7 @@ use config::Valid;
 use ha::readiness::{GroupFacts, MAX_LAG, TableSummary};
 use ha::report::MAX_REPORT_AGE;
 use ha::verdict::{Maintenance, NodeFacts, PairFacts, Verdict, VerdictReport};
-use ha::{Assessment, NodeRole, ReadinessFacts};
+use ha::{NodeRole, ReadinessAssessment, ReadinessFacts};
 use raft::{Cluster, GroupStatus, Health};
 use runtime::actor::Event;
 use runtime::{Actor, Clock, watch};
@@ -53,9 +53,9 @@ const TABLE_MATCH_VALIDITY: Duration = Duration::from_secs(3);
 /// The latest readiness assessment and HA verdict, with their inputs.
 #[derive(Clone, Debug)]
 pub(crate) struct HealthSnapshot {
-    pub(crate) assessment: Assessment,
-    pub(crate) committed_table: TableSummary,
-    pub(crate) installed_table: TableSummary,
+    pub(crate) assessment: ReadinessAssessment,
+    pub(crate) committed_session_table: TableSummary,
+    pub(crate) installed_session_table: TableSummary,
     pub(crate) replication_lag: Duration,
     pub(crate) verdict_report: VerdictReport,
     /// The status of both nodes that the verdict is based on; `None` before the first evaluation.
@@ -65,13 +65,13 @@ pub(crate) struct HealthSnapshot {
 impl Default for HealthSnapshot {
     fn default() -> Self {
         Self {
-            assessment: Assessment {
+            assessment: ReadinessAssessment {
                 role: NodeRole::Joining,
                 ready: false,
                 reasons: vec![ha::NotReadyReason::NoConfiguration],
             },
-            committed_table: TableSummary::default(),
-            installed_table: TableSummary::default(),
+            committed_session_table: TableSummary::default(),
+            installed_session_table: TableSummary::default(),
             replication_lag: Duration::ZERO,
             verdict_report: VerdictReport {
                 verdict: Verdict::Unprotected,
@@ -176,7 +176,7 @@ impl Actor for HealthMonitor {
         self.update_fabric_link_health();
         self.log_readiness_change(&snapshot);
         state.log_verdict_change(&snapshot.verdict_report, now);
-        if self.verdict.get().change_key() != snapshot.change_key() {
+        if self.verdict.get().grace_period_inputs() != snapshot.grace_period_inputs() {
             state.poll_until = now + POLL_PERIOD_AFTER_CHANGE;
         }
         state.evaluated_at = now;
@@ -189,7 +189,7 @@ impl Actor for HealthMonitor {
 impl HealthSnapshot {
     /// The role, verdict, revisions and peer state of this snapshot, for detecting changes that start a check's grace
     /// period.
-    fn change_key(&self) -> impl PartialEq + use<> {
+    fn grace_period_inputs(&self) -> impl PartialEq + use<> {
         let pair = self.pair.as_deref();
         let here = pair.map(|it| (it.local.active, it.local.revision, it.local.running));
         let peer = pair.and_then(|it| it.peer.as_ref()).map(|peer| {
@@ -213,7 +213,8 @@ impl HealthMonitor {
         let statuses = self.roles.statuses();
         let is_polling = now < state.poll_until
             || state.unapplied_entry.is_some()
-            || latest.committed_table != latest.installed_table && !self.roles.is_active()
+            || latest.committed_session_table != latest.installed_session_table
+                && !self.roles.is_active()
             || self.is_active_for_drill()
             || latest.pair.as_deref().is_some_and(needs_polling);
         let poll_at = is_polling.then(|| self.clock.next_tick(POLL_INTERVAL));
@@ -237,9 +238,9 @@ impl HealthMonitor {
     fn evaluate(&self, history: &mut HealthState, now: Instant) -> (HealthSnapshot, NodeFacts) {
         let (control, state) = (self.cluster.control.status(), self.cluster.state.status());
         let drift = self.drift.get();
-        let [committed_table, installed_table] = self.table_summaries();
-        let is_verified =
-            history.are_tables_verified(committed_table == installed_table, &drift, now);
+        let [committed_session_table, installed_session_table] = self.session_table_summaries();
+        let are_equal = committed_session_table == installed_session_table;
+        let is_verified = history.are_session_tables_verified(are_equal, &drift, now);
         let replication_lag = history.replication_lag(state.applied, state.last_log_index, now);
         let storage = self.cluster.control.storage_health();
         history.check_disk_space(&storage);
@@ -257,19 +258,23 @@ impl HealthMonitor {
             active_epoch: self.roles.highest_active_epoch(),
             standby_groups: self.roles.standby_group_count(),
             is_peer_reachable: peer.is_none() || self.roles.is_peer_reachable(),
-            control: self.group_facts(&control, Duration::ZERO),
-            state: self.group_facts(&state, replication_lag),
-            is_peer_republishing: drift.is_peer_republishing(peer.as_ref(), state.generation, now),
+            control_group: self.group_facts(&control, Duration::ZERO),
+            state_group: self.group_facts(&state, replication_lag),
+            is_peer_republishing: drift.is_peer_republishing_sessions(
+                peer.as_ref(),
+                state.generation,
+                now,
+            ),
             is_active_peer_unresponsive,
-            start_hold: remaining_start_hold(&statuses, now),
+            remaining_startup_hold: remaining_startup_hold_time(&statuses, now),
             local_faults: self.unavailable_services(&interfaces_down),
             interfaces_down,
             storage_error: storage.fault(now),
-            committed_table,
+            committed_table: committed_session_table,
             installed_table: if is_verified {
-                committed_table
+                committed_session_table
             } else {
-                installed_table
+                installed_session_table
             },
         };
         let assessment = ha::readiness::assess_readiness(&facts);
@@ -279,11 +284,11 @@ impl HealthMonitor {
         let storage = history.storage_facts(&storage, &facts);
         let here = self.node_facts(own, groups, storage, beside, history, now);
         let pair = self.pair_facts(here.clone(), (peer, history), groups, beside, now);
-        history.log_candidate_changes(&pair.candidates);
+        history.log_superseded_config_changes(&pair.candidates);
         let verdict = HealthSnapshot {
             assessment,
-            committed_table,
-            installed_table,
+            committed_session_table,
+            installed_session_table,
             replication_lag,
             verdict_report: ha::verdict::evaluate_verdict(&pair),
             pair: Some(Arc::new(pair)),
@@ -291,7 +296,7 @@ impl HealthMonitor {
         (verdict, here)
     }
 
-    fn table_summaries(&self) -> [TableSummary; 2] {
+    fn session_table_summaries(&self) -> [TableSummary; 2] {
         let committed = self.cluster.state.total_digest();
         let installed = self.data_plane.status().counters();
         [
@@ -333,8 +338,15 @@ impl HealthMonitor {
 
 impl HealthState {
     /// Whether the session tables are equal now (`is_equal`), or were equal or audited recently.
-    fn are_tables_verified(&mut self, is_equal: bool, drift: &DriftStatus, now: Instant) -> bool {
-        let latest = is_equal.then_some(now).or(pair::tables_verified_at(drift));
+    fn are_session_tables_verified(
+        &mut self,
+        is_equal: bool,
+        drift: &DriftStatus,
+        now: Instant,
+    ) -> bool {
+        let latest = is_equal
+            .then_some(now)
+            .or(pair::session_tables_verified_at(drift));
         self.tables_matched_at = self.tables_matched_at.max(latest);
         self.tables_matched_at
             .is_some_and(|at| now.saturating_since(at) <= TABLE_MATCH_VALIDITY)
@@ -394,7 +406,7 @@ impl HealthState {
     }
 
     /// Logs each superseded configuration once when it appears, and once when an operator drops it.
-    fn log_candidate_changes(&mut self, names: &[Name]) {
+    fn log_superseded_config_changes(&mut self, names: &[Name]) {
         for name in names.iter().filter(|it| !self.candidates.contains(it)) {
             tracing::warn!(
                 event = "candidate",
@@ -445,7 +457,7 @@ fn needs_polling(pair: &PairFacts) -> bool {
             .is_some_and(|it| (REPORT_INTERVAL * 2..POLL_PERIOD_AFTER_CHANGE).contains(&it))
 }
 
-fn remaining_start_hold(statuses: &[Arc<vrrp::GroupStatus>], now: Instant) -> Duration {
+fn remaining_startup_hold_time(statuses: &[Arc<vrrp::GroupStatus>], now: Instant) -> Duration {
     let left = statuses.iter().map(|it| it.ready_at.saturating_since(now));
     left.max().unwrap_or_default()
 }

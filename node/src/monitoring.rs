@@ -21,21 +21,21 @@ use std::path::PathBuf;
 use runtime::Subsystem;
 
 use crate::peer::rpc::PeerClient;
-use crate::records::{RecordChannels, Records};
+use crate::records::{MonitoringStoreChannels, MonitoringStores};
 use crate::status::NodeView;
 
 /// The handles that the monitoring actors share.
 #[derive(Clone)]
 pub(crate) struct MonitoringContext {
     pub(crate) view: NodeView,
-    pub(crate) records: Records,
+    pub(crate) records: MonitoringStores,
     pub(crate) peer: PeerClient,
 }
 
 /// Starts the monitoring actors, which keep their files in `directory`.
 pub(crate) fn start(
     ctx: &MonitoringContext,
-    ends: RecordChannels,
+    ends: MonitoringStoreChannels,
     directory: PathBuf,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<()> {

@@ -91,7 +91,7 @@ impl ProbeDestination {
 }
 
 /// The unspecified address of the target's family, the probe source for a node without an address (RFC 5227, RFC 4862).
-const fn unspecified_like(target: IpAddr) -> IpAddr {
+const fn unspecified_address_for(target: IpAddr) -> IpAddr {
     match target {
         IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
         IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
@@ -110,7 +110,7 @@ pub(crate) fn find_on_link_source(address: IpAddr, node: &Node) -> Option<OnLink
                 return Some(OnLinkSource {
                     device: device.interface_name.clone(),
                     vlan: interface.vlan,
-                    source: source.unwrap_or_else(|| unspecified_like(address)),
+                    source: source.unwrap_or_else(|| unspecified_address_for(address)),
                 });
             }
         }

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use config::bootstrap::WithoutQuorum;
+use config::bootstrap::WithoutQuorumPolicy;
 use ha::quorum_policy::{
     Action, Event, ForceQuorumMachine, QuorumDecision, QuorumFacts, QuorumLossPolicy, WaitReason,
 };
-use raft::{Control, Health, MemberKind};
+use raft::{ControlGroupHandle, Health, MemberKind};
 use raft_state::ForcedQuorumReason;
 use runtime::{Actor, Clock, actor, watch};
 use types::{Instant, Name};
@@ -31,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a message from the peer counts as evidence that it is alive.
 const PEER_EVIDENCE_TTL: Duration = Duration::from_secs(2);
 /// The name under which the Raft connection is listed among the paths on which the peer was seen.
-pub(crate) const RAFT_PATH_NAME: &str = "the Raft connection";
+pub(crate) const RAFT_CONNECTION_LABEL: &str = "the Raft connection";
 
 /// The quorum monitor's state, which operators see and against which their requests are checked.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,13 +39,13 @@ pub(crate) struct QuorumStatus {
     pub(crate) policy: QuorumLossPolicy,
     pub(crate) verdict: QuorumDecision,
     /// The links and devices on which the peer was recently seen.
-    pub(crate) peer_seen_on: Vec<Name>,
+    pub(crate) links_with_peer_contact: Vec<Name>,
 }
 
 /// Watches the quorum and the peer, and applies the quorum-loss policy.
 pub(crate) struct QuorumMonitor {
     pub(crate) clock: Clock,
-    pub(crate) control: Control,
+    pub(crate) control: ControlGroupHandle,
     pub(crate) roles: GroupRoles,
     pub(crate) running: watch::Receiver<RunningConfig>,
     pub(crate) site: NodeIdentity,
@@ -56,11 +56,11 @@ pub(crate) struct QuorumMonitor {
     pub(crate) status_sender: watch::Sender<Option<QuorumStatus>>,
     pub(crate) inputs: WatchedInputs,
     /// The observations about the peer; `None` while this node has no peer.
-    pub(crate) evidence: Option<PeerEvidence>,
+    pub(crate) evidence: Option<PeerLivenessObservations>,
 }
 
 /// This node's observations of whether the peer is alive, as input to the quorum-loss policy.
-pub(crate) struct PeerEvidence {
+pub(crate) struct PeerLivenessObservations {
     peer: Peer,
     policy: QuorumLossPolicy,
     machine: ForceQuorumMachine,
@@ -74,11 +74,11 @@ pub(crate) struct PeerEvidence {
 
 /// Converts the quorum-loss setting of `node.toml` into a policy and its tie-breaker addresses.
 pub(crate) fn quorum_loss_policy(
-    without_quorum: &WithoutQuorum,
+    without_quorum: &WithoutQuorumPolicy,
 ) -> (QuorumLossPolicy, Vec<IpAddr>) {
     match without_quorum {
-        WithoutQuorum::Freeze => (QuorumLossPolicy::Freeze, Vec::new()),
-        WithoutQuorum::ForceQuorum {
+        WithoutQuorumPolicy::Freeze => (QuorumLossPolicy::Freeze, Vec::new()),
+        WithoutQuorumPolicy::ForceQuorum {
             hold_time,
             tie_breakers,
         } => (
@@ -107,7 +107,7 @@ impl Actor for QuorumMonitor {
         };
         // The evidence starts again when the peer changes, or a witness joins or leaves.
         let known = known.filter(|it| it.peer == peer && it.policy == policy);
-        let mut evidence = known.unwrap_or_else(|| PeerEvidence {
+        let mut evidence = known.unwrap_or_else(|| PeerLivenessObservations {
             peer,
             policy,
             machine: ForceQuorumMachine::new(policy),
@@ -130,7 +130,7 @@ impl Actor for QuorumMonitor {
         self.status_sender.send_if_changed(Some(QuorumStatus {
             policy,
             verdict: evidence.machine.decision().clone(),
-            peer_seen_on: evidence.last_seen.keys().cloned().collect(),
+            links_with_peer_contact: evidence.last_seen.keys().cloned().collect(),
         }));
         self.evidence = Some(evidence);
         for action in actions {
@@ -143,7 +143,7 @@ impl Actor for QuorumMonitor {
 }
 
 impl QuorumMonitor {
-    fn collect_facts(&self, evidence: &mut PeerEvidence, now: Instant) -> QuorumFacts {
+    fn collect_facts(&self, evidence: &mut PeerLivenessObservations, now: Instant) -> QuorumFacts {
         let peer = &evidence.peer;
         let quorum = self.has_quorum();
         let redundancy = self.roles.statuses();
@@ -153,7 +153,7 @@ impl QuorumMonitor {
         let last_seen_ago = control.member(peer.id).and_then(|it| it.last_seen_ago);
         let raft_message_age = last_seen_ago.filter(|ago| *ago < PEER_EVIDENCE_TTL);
         if raft_message_age.is_some() {
-            links_up.push(Name::from(RAFT_PATH_NAME));
+            links_up.push(Name::from(RAFT_CONNECTION_LABEL));
         }
         let mut adverts_on = Vec::new();
         for member in redundancy.iter().flat_map(|status| &status.members) {
@@ -186,7 +186,9 @@ impl QuorumMonitor {
             let now = now.as_nanos();
             let ago = u64::try_from(ago.as_nanos()).unwrap_or(u64::MAX);
             let at = Instant::from_nanos(now.saturating_sub(ago));
-            evidence.last_seen.insert(Name::from(RAFT_PATH_NAME), at);
+            evidence
+                .last_seen
+                .insert(Name::from(RAFT_CONNECTION_LABEL), at);
         }
         let last_seen = &mut evidence.last_seen;
         last_seen.retain(|_, at| now - *at < PEER_EVIDENCE_TTL);
@@ -209,7 +211,7 @@ impl QuorumMonitor {
     /// The targets of one round of probes: the tie-breakers, and the peer on each shared interface.
     fn probe_targets(&self, peer: &Peer) -> Vec<(ProbeTarget, ProbeDestination)> {
         let running = self.running.get();
-        let Ok((router, node)) = self.site.locate(&running.valid) else {
+        let Ok((router, node)) = self.site.find_router_and_node(&running.valid) else {
             return Vec::new();
         };
         let tie_breakers = self.tie_breakers.iter().map(|address| {

@@ -39,7 +39,7 @@ pub(crate) const AUDIT_LOGIN: &str = "Login";
 pub(crate) const AUDIT_RECOVER_SESSION: &str = "RecoverSession";
 
 /// The message prefix of events about an SVR peer path.
-pub(crate) const PEER_PATH_PREFIX: &str = "the path to peer";
+pub(crate) const PEER_PATH_EVENT_PREFIX: &str = "the path to peer";
 
 pub(crate) enum JournalInput {
     /// An entry from this node, with an optional channel that is notified once the entry is published.
@@ -60,13 +60,13 @@ pub(crate) enum RateClass {
 
 /// Read and write access to the journal and the metric store. Clones share their state.
 #[derive(Clone)]
-pub(crate) struct Records {
+pub(crate) struct MonitoringStores {
     pub(crate) snapshot: watch::Receiver<JournalSnapshot>,
     pub(crate) store_stats: watch::Receiver<MetricStoreStats>,
     pub(crate) traffic: watch::Receiver<TrafficSummary>,
     pub(crate) journal_inputs: MailboxSender<JournalInput>,
     /// The journal version vector in the peer's last request.
-    pub(crate) peer_vector: watch::Sender<VersionVector>,
+    pub(crate) peer_version_vector: watch::Sender<VersionVector>,
     archive_jobs: MailboxSender<ArchiveJob>,
     /// The rate limiter of each class, and the number of events skipped since the last recorded one.
     rate_limits: Arc<Mutex<BTreeMap<RateClass, (TokenBucket, u64)>>>,
@@ -98,8 +98,8 @@ pub(crate) struct MetricStoreStats {
     pub(crate) is_dropping: bool,
 }
 
-/// The channel ends of [`Records`] that the monitoring tasks own.
-pub(crate) struct RecordChannels {
+/// The channel ends of [`MonitoringStores`] that the monitoring tasks own.
+pub(crate) struct MonitoringStoreChannels {
     pub(crate) snapshot: watch::Sender<JournalSnapshot>,
     pub(crate) store_stats: watch::Sender<MetricStoreStats>,
     pub(crate) traffic: watch::Sender<TrafficSummary>,
@@ -107,7 +107,7 @@ pub(crate) struct RecordChannels {
     pub(crate) jobs: Mailbox<ArchiveJob>,
 }
 
-impl Records {
+impl MonitoringStores {
     /// Returns a read-only handle to the journal, the metric store's statistics and the traffic totals.
     pub(crate) fn reader(&self) -> RecordsReader {
         RecordsReader {
@@ -118,10 +118,10 @@ impl Records {
         }
     }
 
-    pub(crate) fn new() -> (Self, RecordChannels) {
+    pub(crate) fn new() -> (Self, MonitoringStoreChannels) {
         let (journal_inputs, queued_inputs) = mailbox(JOURNAL_QUEUE_CAPACITY);
         let (archive_jobs, queued_jobs) = mailbox(ARCHIVE_QUEUE_CAPACITY);
-        let ends = RecordChannels {
+        let ends = MonitoringStoreChannels {
             snapshot: watch::Sender::default(),
             store_stats: watch::Sender::default(),
             traffic: watch::Sender::default(),
@@ -133,7 +133,7 @@ impl Records {
             store_stats: ends.store_stats.subscribe(),
             traffic: ends.traffic.subscribe(),
             journal_inputs,
-            peer_vector: watch::Sender::default(),
+            peer_version_vector: watch::Sender::default(),
             archive_jobs,
             rate_limits: Arc::default(),
         };
@@ -145,7 +145,7 @@ impl Records {
     pub(crate) fn entries_for_peer(&self, known: VersionVector) -> Vec<Entry> {
         let journal = Arc::clone(&self.snapshot.get().journal);
         let entries = journal.entries_missing_from(&known, MAX_JOURNAL_BATCH);
-        self.peer_vector.send_if_changed(known);
+        self.peer_version_vector.send_if_changed(known);
         entries
     }
 

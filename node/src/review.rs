@@ -48,7 +48,7 @@ pub(crate) fn review_config(
         let is_ambiguous = router.is_none() && new.routers().len() > 1;
         let prefix = is_ambiguous.then(|| format!("router {name}: "));
         let prefix = prefix.unwrap_or_default();
-        for node in sites::distinct_nodes(located) {
+        for node in sites::nodes_to_analyze(located) {
             let reviewer = NodeReviewer {
                 placeholders: &placeholders,
                 valid: &new,
@@ -111,7 +111,7 @@ impl NodeReviewer<'_> {
         if let Some(old_site) = &old_site {
             let before = analysis.analyze(old_site);
             let changes = analysis.access_changes(&before, &reach, MAX_LISTED_ITEMS + 1);
-            if !analysis.is_exhausted() {
+            if !analysis.is_work_limit_reached() {
                 review.access_changes = formatter.describe_changes(&changes);
                 review.access_changes.truncate(MAX_LISTED_ITEMS + 1);
                 let lockouts = self.lockout_warnings(old_site, &changes, &formatter);
@@ -119,10 +119,12 @@ impl NodeReviewer<'_> {
             }
         }
         let findings = analysis.findings(&reach);
-        if analysis.is_exhausted() {
+        if analysis.is_work_limit_reached() {
             review.problems.push(messages::policy_too_large());
         } else {
-            let certain = findings.iter().filter(|it| self.is_certain(it, &site));
+            let certain = findings
+                .iter()
+                .filter(|it| self.is_finding_unconditional(it, &site));
             let warnings = certain.map(messages::finding_warning);
             review.problems.extend(warnings.take(MAX_LISTED_ITEMS));
         }
@@ -151,11 +153,13 @@ impl NodeReviewer<'_> {
                 destinations.any(|it| it.value == Addresses::Router && !it.is_negated);
             let conditions = compiler.flow_match(&assertion.conditions);
             match analysis.check_assertion(reach, &conditions, expectation, includes_router) {
-                _ if analysis.is_exhausted() => Some(messages::unchecked_assertion(assertion)),
+                _ if analysis.is_work_limit_reached() => {
+                    Some(messages::unchecked_assertion(assertion))
+                }
                 AssertionResult::Violated(example) => {
                     Some(messages::broken_assertion(assertion, &example, formatter))
                 }
-                AssertionResult::Vacuous if self.is_only_node() => {
+                AssertionResult::Vacuous if self.has_all_configured_interfaces() => {
                     Some(messages::vacuous_assertion(assertion))
                 }
                 AssertionResult::Vacuous | AssertionResult::Holds => None,
@@ -166,24 +170,24 @@ impl NodeReviewer<'_> {
 
     /// Whether this node's interfaces are all that the configuration has, so that no rule or assertion could match only
     /// on another node.
-    fn is_only_node(&self) -> bool {
-        self.valid.routers().len() == 1 && sites::distinct_nodes(self.router).count() == 1
+    fn has_all_configured_interfaces(&self) -> bool {
+        self.valid.routers().len() == 1 && sites::nodes_to_analyze(self.router).count() == 1
     }
 
     /// Whether the policy warning `finding` holds regardless of other nodes' interfaces and of the contents of fetched
     /// address-sets.
-    fn is_certain(&self, finding: &PolicyFinding, site: &AnalysisInput) -> bool {
+    fn is_finding_unconditional(&self, finding: &PolicyFinding, site: &AnalysisInput) -> bool {
         match finding {
             PolicyFinding::UnmatchedRule(number) | PolicyFinding::UndeliverableRule(number) => {
                 let mut rules = site.topology.plan.policy.firewall().rules().iter();
                 let rule = rules.find(|it| it.number == *number);
-                self.is_only_node()
+                self.has_all_configured_interfaces()
                     && rule.is_some_and(|it| !self.placeholders.is_referenced_by(&it.conditions))
             }
             // The validator already warns of a service without a service-route.
             PolicyFinding::NoRoute(service) => {
                 let mut routes = self.router.service_routes.iter();
-                sites::distinct_nodes(self.router).count() == 1
+                sites::nodes_to_analyze(self.router).count() == 1
                     && routes.any(|it| it.service == *service)
             }
             PolicyFinding::ShadowedRule { .. }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use ha::placement::FABRIC_TIMEOUT;
 use raft_state::ControlState;
 use runtime::watch;
-use types::{Epoch, GroupFences, GroupId, Instant, Name, PeerState, SwitchoverReason};
+use types::{Epoch, GroupEpochGates, GroupId, Instant, Name, PeerState, SwitchoverReason};
 use vrrp::GroupStatus;
 
 use crate::process::site::NodeIdentity;
@@ -21,19 +21,19 @@ use switchover::{GroupRole, failover_target};
 const FABRIC_TIMEOUT_WITH_HEARTBEATS: Duration = Duration::from_secs(2);
 /// Advertisements that arrive this soon after the fabric last worked may be the final ones of a failed node, and are
 /// ignored.
-const IN_FLIGHT_GRACE: Duration = Duration::from_millis(100);
+const LATE_ADVERTISEMENT_GRACE: Duration = Duration::from_millis(100);
 
 /// All redundancy groups of this node, in the order of the startup configuration. Clones share their state.
 #[derive(Clone, Debug)]
 pub(crate) struct GroupRoles {
     groups: Arc<[GroupRole]>,
-    gates: GroupFences,
+    gates: GroupEpochGates,
     changes: watch::Sender<()>,
 }
 
 impl GroupRoles {
     /// Creates the set of redundancy groups. If `groups` is empty, the first epoch fence controls the whole node.
-    pub(crate) fn new(groups: Vec<GroupRole>, gates: GroupFences) -> Self {
+    pub(crate) fn new(groups: Vec<GroupRole>, gates: GroupEpochGates) -> Self {
         Self {
             groups: groups.into(),
             gates,
@@ -77,7 +77,7 @@ impl GroupRoles {
         has_several.then(|| role.name.to_string())
     }
 
-    pub(crate) const fn gates(&self) -> &GroupFences {
+    pub(crate) const fn gates(&self) -> &GroupEpochGates {
         &self.gates
     }
 
@@ -118,9 +118,9 @@ impl GroupRoles {
         status.is_some_and(|status| status.links.iter().any(|link| link.up))
     }
 
-    /// Notifies each group that the data plane is about to run `valid`; see [`vrrp::Handle::expect_interfaces`].
-    pub(crate) fn expect_interfaces(&self, valid: &config::Valid, site: &NodeIdentity) {
-        let Ok((_, node)) = site.locate(valid) else {
+    /// Notifies each group that the data plane is about to run `valid`; see [`vrrp::Handle::set_pending_interface_devices`].
+    pub(crate) fn notify_of_pending_interfaces(&self, valid: &config::Valid, site: &NodeIdentity) {
+        let Ok((_, node)) = site.find_router_and_node(valid) else {
             return;
         };
         let interfaces = node.device_interfaces.iter().flat_map(|device| {
@@ -129,7 +129,7 @@ impl GroupRoles {
         });
         for role in self.iter() {
             role.redundancy
-                .expect_interfaces(interfaces.clone().collect());
+                .set_pending_interface_devices(interfaces.clone().collect());
         }
     }
 
@@ -164,7 +164,7 @@ impl GroupRoles {
     /// Whether the redundancy group `role` is cut off from the first group, because that is active on the peer and the
     /// fabric is down. The peer must have been seen active since the fabric failed, unless this node has no link on
     /// which to see it.
-    pub(crate) fn is_split_from_first_group(
+    pub(crate) fn is_first_group_unreachable(
         &self,
         role: &GroupRole,
         worked_at: Instant,
@@ -174,7 +174,7 @@ impl GroupRoles {
             let status = first.redundancy.status();
             let mut received = status.members.iter().filter_map(|it| it.last_advert_at);
             let is_seen = status.peer.is_some_and(|it| it.state == PeerState::Active)
-                || received.any(|at| at > worked_at + IN_FLIGHT_GRACE);
+                || received.any(|at| at > worked_at + LATE_ADVERTISEMENT_GRACE);
             let has_link = status.members.iter().any(|member| member.link_up);
             !first.is_active() && (is_seen || !has_link)
         };

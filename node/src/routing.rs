@@ -49,7 +49,7 @@ use updates::RouteUpdateStats;
 pub(crate) use view::{RoutingSnapshot, StackView, SweepRecord};
 
 /// Number of recent stale-route sweeps kept for display.
-const SWEEP_HISTORY_LEN: usize = 20;
+const STALE_ROUTE_SWEEP_HISTORY_LEN: usize = 20;
 
 pub(crate) struct RoutingContext {
     pub(crate) site: NodeIdentity,
@@ -124,7 +124,8 @@ impl Actor for RoutingActor {
         }
         let replica = self.local_stack.as_ref().map(|here| &here.replica);
         let follows_status = self.next_hops.has_standby_interface()
-            || self.runs_on_active_only() && replica.is_some_and(|it| !it.has_inherited);
+            || self.runs_on_active_only()
+                && replica.is_some_and(|it| !it.has_loaded_replicated_routes);
         // Cancel safe: no branch consumes input until it completes. Biased, so that a full table delays no other input.
         tokio::select! {
             biased;
@@ -191,7 +192,9 @@ impl RoutingActor {
         let mut proposal_tasks = JoinSet::new();
         proposal_tasks.spawn(cluster.state.clone().replicate_routes(wanted));
         let control = cluster.control.clone();
-        proposal_tasks.spawn(convergence::commit_records(records, control, ctx.clock));
+        proposal_tasks.spawn(convergence::commit_convergence_records(
+            records, control, ctx.clock,
+        ));
         Self {
             frr_installation: frr::Installation::new(ctx.frr_directory.clone()),
             running,
@@ -223,7 +226,7 @@ impl RoutingActor {
 
     fn configure(&mut self) {
         let (site, running) = (&self.ctx.site, self.running.get_and_update());
-        if let Ok((router, node)) = site.locate(&running.valid) {
+        if let Ok((router, node)) = site.find_router_and_node(&running.valid) {
             self.intent = Arc::new(RoutingIntent::of(router, node));
             self.next_hops
                 .configure(&self.intent, running.valid.authority(), router, node);
@@ -258,13 +261,18 @@ impl RoutingActor {
             let ends_takeover = self.taken_over_protocols.remove(&swept.sweep.origin);
             let role = self.ctx.roles.first();
             let role = role.filter(|_| is_shared && ends_takeover);
-            if let Some(record) = role.and_then(|role| convergence::from_sweep(&swept, role)) {
+            if let Some(record) =
+                role.and_then(|role| convergence::convergence_record_from_sweep(&swept, role))
+            {
                 let _logged_anyway = self.convergence_records.offer(record);
             }
             self.updates.record_sweep(&swept.sweep);
             self.sweeps.push_back(swept);
         }
-        let surplus = self.sweeps.len().saturating_sub(SWEEP_HISTORY_LEN);
+        let surplus = self
+            .sweeps
+            .len()
+            .saturating_sub(STALE_ROUTE_SWEEP_HISTORY_LEN);
         self.sweeps.drain(..surplus);
     }
 
@@ -328,7 +336,7 @@ impl RoutingActor {
         let lost =
             neighbors.filter(|neighbor| neighbor.reachability != NeighborReachability::Reached);
         let lost: BTreeSet<_> = lost.map(|neighbor| neighbor.address).collect();
-        let routes = self.intent.dependent_routes.iter();
+        let routes = self.intent.recursive_and_tracked_routes.iter();
         let routes = routes.map(|&(route, is_tracked)| DependentRoute {
             is_gateway_down: is_tracked && lost.contains(&route.gateway),
             ..route
@@ -343,7 +351,10 @@ impl RoutingActor {
                 tracing::info!("stopping the routing stack on this node");
                 self.peer_routes = here.rib.learnt().clone();
             }
-            let origins = intent.protocols.iter().flat_map(local::configured_origins);
+            let origins = intent
+                .protocols
+                .iter()
+                .flat_map(local::configured_route_origins);
             self.taken_over_protocols = origins.collect();
             let committed = self.ctx.state_group.routes();
             if !self.runs_on_active_only() {
@@ -405,7 +416,9 @@ impl RoutingActor {
         }
         let mut view = RoutingSnapshot::of(self, learnt);
         let dependent = &self.dependent_routes;
-        view.unreachable = self.next_hops.unreachable_names(&view.routing, dependent);
+        view.unreachable_names = self
+            .next_hops
+            .unreachable_service_and_route_names(&view.routing, dependent);
         let before = self.ctx.snapshot.get().routing.clone();
         let is_new = before.fib.checksum() != view.routing.fib.checksum();
         if !is_new

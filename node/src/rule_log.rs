@@ -53,7 +53,7 @@ impl Actor for RuleLogWriter {
 
 fn write_rule_log(data_plane: &forwarding::Handle, log: &RuleLog) {
     for event in &log.events {
-        let action = match event.refusal {
+        let action = match event.drop_reason {
             None => "allow",
             Some(DropReason::FirewallRejected) => "reject",
             Some(DropReason::FirewallRateLimited) => "rate-limit",
@@ -71,7 +71,10 @@ fn write_rule_log(data_plane: &forwarding::Handle, log: &RuleLog) {
             "firewall"
         );
     }
-    if log.suppressed > 0 {
-        tracing::info!(suppressed = log.suppressed, "firewall log limit exceeded");
+    if log.suppressed_events > 0 {
+        tracing::info!(
+            suppressed = log.suppressed_events,
+            "firewall log limit exceeded"
+        );
     }
 }

@@ -143,13 +143,13 @@ impl SessionRecordExporter {
         }
         self.has_otlp = settings.otlp;
         // Removed interfaces keep their names, for the end records of their sessions.
-        if let Ok((_, node)) = self.view.identity.locate(&valid) {
+        if let Ok((_, node)) = self.view.identity.find_router_and_node(&valid) {
             let names = network_interfaces(node).map(|it| (it.giid, it.name.clone()));
             self.origin.interface_names.extend(names);
         }
         let ends = self.is_enabled();
         let flows = self.view.data_plane.flows();
-        flows.select_records(RecordSelection {
+        flows.set_record_selection(RecordSelection {
             starts: ends && settings.include_starts,
             ends,
             denials: ends && settings.include_denials,
@@ -162,7 +162,11 @@ impl SessionRecordExporter {
             collector.enqueue(records, &self.origin, self.view.clock);
         }
         if self.has_otlp {
-            let room = if self.view.exporter.exports(telemetry::Signal::Logs) {
+            let room = if self
+                .view
+                .exporter
+                .has_collector_for(telemetry::Signal::Logs)
+            {
                 MAX_OTLP_BATCH
             } else {
                 0
@@ -188,7 +192,7 @@ impl SessionRecordExporter {
             sent: kept - queued,
             queued,
             lost,
-            error: if exporter.exports(telemetry::Signal::Logs) {
+            error: if exporter.has_collector_for(telemetry::Signal::Logs) {
                 exporter.export_error()
             } else {
                 Some("no endpoint is configured".to_owned())

@@ -136,7 +136,7 @@ impl NodeView {
         let valid = self.valid_config();
         let router = valid.router(&self.identity.router)?;
         let mut settings = plan::management::api_settings(router, &self.identity.node, peer)?;
-        settings.also_listen = self.local_services.get().web_endpoints(settings.listen);
+        settings.extra_listen_addresses = self.local_services.get().web_endpoints(settings.listen);
         Some(settings)
     }
 }

@@ -29,7 +29,7 @@ use crate::status::NodeView;
 use crate::status::readings::all_readings;
 use collect::all_measures;
 use moved_sessions::MovedSessions;
-use spans::{trace_apply, trace_session_setups};
+use spans::{trace_config_apply, trace_session_setups};
 
 /// How often new events, failovers and metric samples are checked for export.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -147,7 +147,7 @@ impl Actor for ExportActor {
             }
         }
         let view = &self.ctx.view;
-        if self.has_prometheus || view.exporter.exports(telemetry::Signal::Metrics) {
+        if self.has_prometheus || view.exporter.has_collector_for(telemetry::Signal::Metrics) {
             self.host_sampler.start_if_due(view);
         }
         if self.has_prometheus || view.exporter.is_enabled() {
@@ -175,7 +175,7 @@ impl ExportActor {
         self.has_prometheus = view.api_settings().is_some_and(|it| it.prometheus_enabled);
         let last = self.revision.replace(record.revision);
         if last.is_some_and(|last| last != record.revision) {
-            trace_apply(view, &record);
+            trace_config_apply(view, &record);
         }
     }
 

@@ -11,12 +11,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use config::bootstrap::Bootstrap;
-use ops::NodeSlot;
+use ops::BackendSlot;
 use raft::Cluster;
 use runtime::mailbox::mailbox;
 use runtime::{Clock, Subsystem};
-use types::GroupFences;
-use wire::PairKey;
+use types::GroupEpochGates;
+use wire::SharedHmacKey;
 
 use crate::address_sets::AddressSets;
 use crate::api::{Api, peer_rpc, startup};
@@ -32,7 +32,7 @@ use crate::plan::forwarding::ProcessParams;
 use crate::plan::redundancy::GroupAssignment;
 use crate::process::site::NodeIdentity;
 use crate::quorum;
-use crate::records::{RecordChannels, Records};
+use crate::records::{MonitoringStoreChannels, MonitoringStores};
 use crate::replication::divergence::DivergenceMonitor;
 use crate::replication::{latency, publish};
 use crate::roles::{GroupRoles, recorded_epoch_for};
@@ -45,7 +45,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
         bail!("this member is the witness, not a node: start it with 'tandem witness'");
     }
     // Load the key first, so that a failure occurs before other members rely on this node's vote.
-    let heartbeat_key = PairKey::from(heartbeat_key::load(bootstrap)?);
+    let heartbeat_key = SharedHmacKey::from(heartbeat_key::load(bootstrap)?);
     let clock = Clock::start();
     let mut subsystem = Subsystem::default();
     let cluster = raft::start_raft_groups(plan::cluster::compile(bootstrap), clock, &mut subsystem)
@@ -53,11 +53,11 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
         .context("cannot start Raft on this node")?;
     forwarding::save_device_settings_in(&bootstrap.data_directory);
     let site = NodeIdentity::of(bootstrap, cluster.control.watch_members());
-    let seeds = MemberListWriter::new(file, bootstrap.local, &cluster.control);
+    let seeds = MemberListWriter::new(file, bootstrap.local_id, &cluster.control);
     subsystem.spawn_actor("node.toml", clock, seeds);
     tracing::info!(cluster = %bootstrap.cluster, node = site.node, "waiting for a configuration");
     let startup_message = startup::startup_status_provider(site.clone(), cluster.control.clone());
-    let operators = NodeSlot::empty(startup_message);
+    let operators = BackendSlot::empty(startup_message);
     ops::serve(&bootstrap.api_socket, operators.clone(), &mut subsystem)
         .await
         .context("cannot serve the API socket")?;
@@ -74,7 +74,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     }
     tracing::info!(revision = %running.revision, "configuration");
     crate::local_services::prepare_host_links(&running.valid, &site).await;
-    let (records, ends) = Records::new();
+    let (records, ends) = MonitoringStores::new();
     let parts = start_subsystems(
         bootstrap,
         site,
@@ -95,7 +95,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     let directory = bootstrap.data_directory.clone();
     start_management(&parts, ends, &operators, directory, &mut subsystem)?;
     let (divergence, departure) = (divergence_monitor(&parts), shutdown_steps(&parts));
-    operators.fill(parts);
+    operators.install(parts);
     // Tasks stop when their command channels close, so no clone of the API backend may remain here.
     drop(operators);
     tracing::info!(socket = %bootstrap.api_socket.display(), "node runs");
@@ -105,8 +105,8 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
 /// Starts monitoring, telemetry, the firewall log, session record export and the HTTPS API.
 fn start_management(
     api: &Api,
-    ends: RecordChannels,
-    operators: &NodeSlot,
+    ends: MonitoringStoreChannels,
+    operators: &BackendSlot,
     directory: PathBuf,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<()> {
@@ -152,8 +152,8 @@ struct SharedHandles {
     group_assignment: GroupAssignment,
     config_cache: ConfigCache,
     hooks: Vec<config::bootstrap::Hook>,
-    pair_key: PairKey,
-    records: Records,
+    pair_key: SharedHmacKey,
+    records: MonitoringStores,
     address_sets: AddressSets,
 }
 
@@ -162,21 +162,26 @@ fn start_subsystems(
     identity: NodeIdentity,
     clock: Clock,
     (cluster, mut running): (Cluster, RunningConfig),
-    heartbeat_key: &PairKey,
-    records: Records,
+    heartbeat_key: &SharedHmacKey,
+    records: MonitoringStores,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<Api> {
     let (packets, packet_events) = mailbox(publish::EVENT_QUEUE_CAPACITY);
     let process = process_params(bootstrap, &cluster);
     let address_sets = AddressSets::load(&bootstrap.data_directory, &running.valid);
     running.fetched_addresses = address_sets.fetched_addresses();
-    let (router, node) = identity.locate(&running.valid)?;
-    let gates = GroupFences::closed(router.redundancy_groups.len());
+    let (router, node) = identity.find_router_and_node(&running.valid)?;
+    let gates = GroupEpochGates::closed(router.redundancy_groups.len());
     let group_assignment = GroupAssignment::of(router, node);
     let policy = (running.valid.authority(), &*running.fetched_addresses);
     let planned = plan::forwarding::compile((process, &group_assignment), policy, router, node);
     let data_plane = local::start_data_plane(planned, &gates, clock, packets, subsystem)?;
-    reconcile::assign_preassigned_blocks(&data_plane, &identity.node_ids(), &identity, &running);
+    reconcile::apply_preassigned_nat_port_blocks(
+        &data_plane,
+        &identity.node_ids(),
+        &identity,
+        &running,
+    );
     local::warn_about_cores(node, process.cores);
     let state = cluster.control.state();
     let peer_and_key = (identity.peer().map(|peer| peer.id), heartbeat_key);
@@ -202,7 +207,7 @@ fn start_subsystems(
         data_directory: bootstrap.data_directory.clone(),
         frr_directory: bootstrap.frr_directory.clone(),
         dnsmasq_program: bootstrap.dnsmasq_program.clone(),
-        unchecked_devices: bootstrap.unchecked_devices.clone(),
+        unchecked_devices: bootstrap.devices_without_link_checks.clone(),
         process_params: process,
         identity,
         clock,
@@ -225,11 +230,11 @@ fn start_subsystems(
 
 fn process_params(bootstrap: &Bootstrap, cluster: &Cluster) -> ProcessParams {
     ProcessParams {
-        node: bootstrap.local,
+        node: bootstrap.local_id,
         // The seed only has to differ between nodes and between restarts. Hash seeds also mix in system randomness.
-        seed: u64::from(bootstrap.local.0) << 32 | u64::from(cluster.state.incarnation().0),
+        seed: u64::from(bootstrap.local_id.0) << 32 | u64::from(cluster.state.incarnation().0),
         cores: plan::forwarding::available_cores(),
-        port: bootstrap.port,
+        port: bootstrap.socket_kind,
         fast_path: bootstrap.fast_path,
     }
 }

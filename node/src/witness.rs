@@ -21,7 +21,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     let cluster = raft::start_raft_groups(plan::cluster::compile(bootstrap), clock, &mut subsystem)
         .await
         .context("cannot start Raft on this witness")?;
-    let seeds = MemberListWriter::new(file, bootstrap.local, &cluster.control);
+    let seeds = MemberListWriter::new(file, bootstrap.local_id, &cluster.control);
     subsystem.spawn_actor("node.toml", clock, seeds);
     tracing::info!(cluster = %bootstrap.cluster, "witness votes");
     let removal = RemovalWatch::new(bootstrap, &cluster.control);

@@ -17,7 +17,7 @@ pub mod web;
 pub use backend::context::CallContext;
 pub use backend::handler::{Backend, Handler, Handlers};
 pub use backend::ports::{ApiError, Node, RelayedCall, RelayedReply, ReplyFuture, ReplyMetadata};
-pub use backend::slot::NodeSlot;
+pub use backend::slot::BackendSlot;
 pub use query::commit::CommitParams;
 pub use query::drill::{DrillKind, DrillParams};
 pub use query::flows::{DropFilter, NameFilter, TracedFlow};

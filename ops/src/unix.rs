@@ -11,7 +11,7 @@ use futures::FutureExt as _;
 use runtime::{Shutdown, Subsystem};
 use tokio::net::UnixListener;
 
-use crate::backend::slot::NodeSlot;
+use crate::backend::slot::BackendSlot;
 use crate::rpc::dispatch;
 use socket::ServeError;
 
@@ -27,10 +27,10 @@ const REBIND_INTERVAL: Duration = Duration::from_secs(1);
 /// Serves the operator API on the Unix socket `path` until `subsystem` stops.
 ///
 /// The socket exists, with its permissions, when this returns. It is removed at shutdown. If its disk is unwritable,
-/// the node listens at [`proto::socket_path::fallback_path`], and also at `path` once that is possible.
+/// the node listens at [`proto::socket_path::fallback_socket_path`], and also at `path` once that is possible.
 pub async fn serve(
     path: &Path,
-    slot: impl Into<NodeSlot>,
+    slot: impl Into<BackendSlot>,
     subsystem: &mut Subsystem,
 ) -> Result<(), ServeError> {
     let (slot, path, shutdown) = (slot.into(), path.to_owned(), subsystem.shutdown());
@@ -41,7 +41,7 @@ pub async fn serve(
     };
     let fallback = match listener {
         Some(_) => None,
-        None => bind_fallback(&path).await,
+        None => bind_fallback_socket(&path).await,
     };
     subsystem.spawn("ops", async move {
         let usual = async {
@@ -60,8 +60,8 @@ pub async fn serve(
 }
 
 /// Binds the fallback socket. A failure is only logged, because the node must keep forwarding.
-async fn bind_fallback(path: &Path) -> Option<(UnixListener, PathBuf)> {
-    let fallback = proto::socket_path::fallback_path(path);
+async fn bind_fallback_socket(path: &Path) -> Option<(UnixListener, PathBuf)> {
+    let fallback = proto::socket_path::fallback_socket_path(path);
     match socket::bind(&fallback).await {
         Ok(listener) => {
             tracing::warn!(socket = %fallback.display(), "the API socket's directory is unwritable; using another socket");
@@ -94,7 +94,7 @@ async fn wait_for_listener(
 async fn run_grpc_server(
     listener: UnixListener,
     path: &Path,
-    slot: NodeSlot,
+    slot: BackendSlot,
     mut shutdown: Shutdown,
 ) {
     let server = tonic::transport::Server::builder()
@@ -102,7 +102,7 @@ async fn run_grpc_server(
     let service = tower::service_fn(move |request| {
         dispatch::handle_socket_call(slot.clone(), request).map(Ok::<_, Infallible>)
     });
-    let incoming = limits::limited_incoming(listener, limits::MAX_CONNECTIONS);
+    let incoming = limits::accept_with_limit(listener, limits::MAX_CONNECTIONS);
     let mut late = shutdown.clone();
     let late = async move {
         late.requested().await;

@@ -32,9 +32,9 @@ use recovery::HubStats;
 use runtime::{Clock, Shutdown, Subsystem, watch};
 use tokio::sync::oneshot;
 
-use crate::backend::slot::NodeSlot;
+use crate::backend::slot::BackendSlot;
 use context::{CallCounter, DriverMessage, ServerContext, ServerStatus};
-pub use port::{CompletedCall, WebPort, WebSettings};
+pub use port::{CompletedCall, WebBackend, WebSettings};
 pub use rest::openapi::openapi_document;
 use ws::{driver, feeder};
 
@@ -53,7 +53,7 @@ impl WebServerHandle {
 
     /// The number of REST calls in progress.
     pub fn calls_in_progress(&self) -> usize {
-        self.0.get().calls.receiver_count()
+        self.0.get().calls_in_progress.receiver_count()
     }
 
     /// The reason why the server is not listening although it is configured to.
@@ -64,7 +64,7 @@ impl WebServerHandle {
     /// Passes a `message` from the peer's hub to the local hub and returns the reply. Returns `None` if the message is
     /// invalid or the server is not running.
     pub async fn handle_peer_message(&self, message: Vec<u8>) -> Option<Vec<u8>> {
-        let (driver, (answer, answered)) = (self.0.get().driver.clone()?, oneshot::channel());
+        let (driver, (answer, answered)) = (self.0.get().hub_mailbox.clone()?, oneshot::channel());
         let request = DriverMessage::PeerRequest(message, answer);
         driver.send(request).await.ok()?;
         answered.await.ok()
@@ -74,8 +74,8 @@ impl WebServerHandle {
     /// stored in `directory`.
     pub fn start(
         &self,
-        port: impl WebPort,
-        slot: NodeSlot,
+        port: impl WebBackend,
+        slot: BackendSlot,
         (clock, directory): (Clock, PathBuf),
         subsystem: &mut Subsystem,
     ) -> std::io::Result<()> {
@@ -101,9 +101,9 @@ impl WebServerHandle {
 /// Starts, restarts and stops the server as the configuration changes.
 struct ServerSupervisor {
     web: WebServerHandle,
-    port: Arc<dyn WebPort>,
+    port: Arc<dyn WebBackend>,
     settings_changes: BoxStream<'static, ()>,
-    slot: NodeSlot,
+    slot: BackendSlot,
     clock: Clock,
     directory: PathBuf,
 }
@@ -145,25 +145,26 @@ impl ServerSupervisor {
     async fn serve(&mut self, settings: WebSettings, mut shutdown: Shutdown) -> Result<(), String> {
         let listen = settings.listen;
         // Host-service addresses are served even while the node lacks its API address.
-        let listener = listener::bind_with_freebind(listen, !settings.also_listen.is_empty())
-            .map_err(|error| format!("cannot listen on {listen}: {error}"))?;
+        let listener =
+            listener::bind_with_freebind(listen, !settings.extra_listen_addresses.is_empty())
+                .map_err(|error| format!("cannot listen on {listen}: {error}"))?;
         let certificate = tls::ServerCertificate::load(&self.directory, &settings, self.clock)?;
         tracing::info!(%listen, sha256 = certificate.fingerprint(), "HTTPS API listening");
-        let ((configured, settings), (driver, messages)) =
+        let ((configured, settings), (hub_mailbox, messages)) =
             (watch::channel(settings), driver::driver_mailbox());
         let context = Arc::new(ServerContext {
-            port: Arc::clone(&self.port),
-            slot: self.slot.clone(),
+            node_services: Arc::clone(&self.port),
+            backend_slot: self.slot.clone(),
             clock: self.clock,
             settings,
-            driver,
+            hub_mailbox,
             open_sockets: watch::Sender::new(()),
-            calls: CallCounter::default(),
+            calls_in_progress: CallCounter::default(),
         });
-        let (driver, wanted) = driver::HubDriver::new(&context, self.web.0.clone())?;
+        let (hub_mailbox, wanted) = driver::HubDriver::new(&context, self.web.0.clone())?;
         self.web.0.send(ServerStatus {
-            driver: Some(context.driver.clone()),
-            calls: context.calls.clone(),
+            hub_mailbox: Some(context.hub_mailbox.clone()),
+            calls_in_progress: context.calls_in_progress.clone(),
             error: listener::missing_address_error(listen),
             ..ServerStatus::default()
         });
@@ -196,9 +197,9 @@ impl ServerSupervisor {
                 () = working => {}
                 () = following => {}
             }
-            let _driver_stopped = context.driver.send(DriverMessage::Shutdown).await;
+            let _driver_stopped = context.hub_mailbox.send(DriverMessage::Shutdown).await;
         };
-        tokio::join!(driver.run(messages), serving);
+        tokio::join!(hub_mailbox.run(messages), serving);
         Ok(())
     }
 }

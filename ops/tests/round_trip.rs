@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use ops::{ApiError, NodeSlot, ServeError};
+use ops::{ApiError, BackendSlot, ServeError};
 use proto::ops::operator_client::OperatorClient;
 use proto::ops::{CommitConfigRequest, ShowClusterRequest, ShowHaRequest, ShowSessionsRequest};
 use runtime::Subsystem;
@@ -159,7 +159,7 @@ async fn call_during_startup_fails_with_the_reason_for_the_wait() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("tandem.sock");
     let mut subsystem = Subsystem::default();
-    let slot = NodeSlot::empty(|| "it waits for b".to_owned());
+    let slot = BackendSlot::empty(|| "it waits for b".to_owned());
     ops::serve(&path, slot.clone(), &mut subsystem)
         .await
         .unwrap();
@@ -174,7 +174,7 @@ async fn call_during_startup_fails_with_the_reason_for_the_wait() {
         (Code::Unavailable, "it waits for b")
     );
 
-    slot.fill(SampleNode::default());
+    slot.install(SampleNode::default());
 
     client.show_ha(ShowHaRequest {}).await.unwrap();
     site.close().await;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use tokio::net::UnixStream;
 
 /// The path in `/run/tandem` that replaces `path`. Its name includes a hash of the directory, because one machine may run several nodes.
-pub fn fallback_path(path: &Path) -> PathBuf {
+pub fn fallback_socket_path(path: &Path) -> PathBuf {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let directory = path.parent().unwrap_or(&path);
     let directory = directory
@@ -22,11 +22,11 @@ pub fn fallback_path(path: &Path) -> PathBuf {
     format!("/run/tandem/{hash:08x}-{name}").into()
 }
 
-/// Connects to the API socket at `path`, or else at its [`fallback_path`]. If both fail, returns the error for `path`.
+/// Connects to the API socket at `path`, or else at its [`fallback_socket_path`]. If both fail, returns the error for `path`.
 pub async fn connect(path: &Path) -> io::Result<UnixStream> {
     match UnixStream::connect(path).await {
         Ok(stream) => Ok(stream),
-        Err(error) => UnixStream::connect(fallback_path(path))
+        Err(error) => UnixStream::connect(fallback_socket_path(path))
             .await
             .map_err(|_| error),
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft_state::Checksum;
 
 use crate::consensus::status::GroupStatus;
-use crate::handle::{Control, StateGroup};
+use crate::handle::{ControlGroupHandle, StateGroup};
 use crate::membership::admin::Membership;
 use crate::network::peer_rpc::PeerRpc;
 
@@ -16,7 +16,7 @@ const STATUS_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Clone)]
 pub struct Cluster {
     /// The durable Raft group: configuration, members, roles and port blocks.
-    pub control: Control,
+    pub control: ControlGroupHandle,
     /// The in-memory Raft group: sessions, neighbours and learned routes.
     pub state: StateGroup,
     /// Membership administration; `None` if the cluster does not use TLS certificates.
@@ -31,12 +31,12 @@ impl Cluster {
         &self.control.local.cluster_id
     }
 
-    /// Records whether the failure detector reports the other node as alive; see [`Control::set_peer_alive`].
+    /// Records whether the failure detector reports the other node as alive; see [`ControlGroupHandle::set_peer_alive`].
     pub fn set_peer_alive(&self, is_alive: bool) {
         self.control.set_peer_alive(is_alive);
     }
 
-    /// Wakes the subscribers of [`Control::status_changes`]. Runs until it is dropped.
+    /// Wakes the subscribers of [`ControlGroupHandle::status_changes`]. Runs until it is dropped.
     pub(crate) async fn report_status_changes(self) {
         let local = &self.control.local;
         let mut reported = None;

@@ -158,12 +158,12 @@ impl ProposeError {
 
 /// The queue of session changes is full, because the state group has had no leader for too long or commits too slowly.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-#[error("{refused} changes were refused: {pending} are waiting to be committed")]
-pub struct PublishRefused {
+#[error("{refused_count} changes were refused: {queued_count} are waiting to be committed")]
+pub struct ChangeQueueFull {
     /// The number of submitted changes that were rejected.
-    pub refused: usize,
+    pub refused_count: usize,
     /// The number of changes in the queue.
-    pub pending: usize,
+    pub queued_count: usize,
 }
 
 /// The reason why a store operation failed. After a write error other than `NoSpace` or `Unwritable`, the store accepts

@@ -49,10 +49,10 @@ pub mod test_support;
 pub use cluster::Cluster;
 pub use consensus::health::Health;
 pub use consensus::status::{GroupStatus, MemberRole, MemberStatus};
-pub use error::{ProposeError, PublishRefused, StartError, StoreError, UnsupportedFormat};
+pub use error::{ChangeQueueFull, ProposeError, StartError, StoreError, UnsupportedFormat};
 pub use group::GroupName;
 pub use handle::upgrade::{Build, FinalizeError, MemberBuild, UpgradeStatus};
-pub use handle::{Control, StateGroup};
+pub use handle::{ControlGroupHandle, StateGroup};
 pub use membership::admin::{IssuedJoinToken, MembersError, Membership, UnusedJoinToken};
 pub use membership::join::client::{JoinError, JoinResult, join};
 pub use membership::join::validate::check_address;
@@ -64,10 +64,10 @@ pub use peers::roster::RosterView;
 pub use peers::rpc_handler::PeerRequest;
 pub use peers::stats::RaftStats;
 pub use plan::{
-    ApplicantCheck, ClusterPlan, GroupTiming, IssuerConfig, JoinApplicant, Limits, ListenSockets,
+    ClusterPlan, GroupTiming, IssuerConfig, JoinApplicant, JoinRequestCheck, Limits, ListenSockets,
     Member, MemberKind, StoreKind, TimerSettings, Timing, TlsFiles,
 };
 pub use recovery::cluster_generation::{ClusterGenerationStatus, ForceQuorumError};
 pub use replication::changes::{ChangeStream, CommittedUpdate};
 pub use startup::start::{check_tls_identity, damaged_stores, start_raft_groups};
-pub use store::{BlockedWrite, Headroom, StorageHealth};
+pub use store::{BlockedWrite, DiskSpace, StorageHealth};

@@ -84,7 +84,7 @@ pub struct IssuerConfig {
     /// The timer settings that are sent to joining members.
     pub timers: TimerSettings,
     /// Checks that the configuration allows a joining member, before anything is committed.
-    pub check_applicant: ApplicantCheck,
+    pub check_applicant: JoinRequestCheck,
 }
 
 /// The timer settings from node.toml, equal on all members; 0 means unset.
@@ -97,7 +97,7 @@ pub struct TimerSettings {
 }
 
 /// Checks that the running configuration allows a joining member. The error gives the reason and remedy.
-pub type ApplicantCheck = fn(&JoinApplicant<'_>) -> Result<(), String>;
+pub type JoinRequestCheck = fn(&JoinApplicant<'_>) -> Result<(), String>;
 
 /// A joining machine with a valid token.
 #[derive(Clone, Copy, Debug)]
@@ -210,7 +210,7 @@ pub struct Limits {
     pub control_snapshot_interval: u64,
     /// The maximum size of the configurations that no other node is known to have, each counted as at least 16 KiB.
     /// Beyond it, commits are rejected until the other node has them or is removed.
-    pub unreplicated_config_bytes: usize,
+    pub max_unreplicated_config_bytes: usize,
     /// The maximum number of committed batches queued for a local consumer. A slower consumer gets the whole state
     /// instead.
     pub max_unread_batches: usize,
@@ -228,7 +228,7 @@ impl Default for Limits {
             // The log then holds about as many configurations as the history.
             control_snapshot_interval: 64,
             // Four thousand configurations of typical size: weeks of work, or a runaway script.
-            unreplicated_config_bytes: 64 << 20,
+            max_unreplicated_config_bytes: 64 << 20,
             max_unread_batches: 1_024,
         }
     }

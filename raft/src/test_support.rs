@@ -2,12 +2,12 @@
 //!
 //! [`start_simulated`] starts a member on the current tokio runtime and uses its clock. The member sends
 //! through a [`Transport`], receives through its [`Server`] and writes to a [`KvStore`]. [`set_thread_seed`]
-//! fixes its random numbers, an [`ApplyObserver`] observes what it applies, and an [`Issuer`] handles joins.
+//! fixes its random numbers, an [`ApplyObserver`] observes what it applies, and an [`CertificateIssuer`] handles joins.
 //! All code in between is production code.
 
 pub use crate::group::async_runtime::set_thread_seed;
 pub use crate::group::probe::{AppliedContent, ApplyObserver, LogLocation, StateView};
-pub use crate::membership::join::issuer::Issuer;
+pub use crate::membership::join::issuer::CertificateIssuer;
 pub use crate::membership::leaving::{release_removed_port_blocks, remove_leaving_members};
 pub use crate::protocol::describe::{describe_append_reply, describe_entries};
 pub use crate::protocol::transport::{
@@ -16,7 +16,7 @@ pub use crate::protocol::transport::{
 pub use crate::protocol::version::PROTOCOL_VERSION;
 pub use crate::server::Server;
 pub use crate::startup::assembly::{SimulatedEnvironment, start_simulated};
-pub use crate::store::{Headroom, KvStore, StoreChange, StoreKey, quarantined_configurations};
+pub use crate::store::{DiskSpace, KvStore, StoreChange, StoreKey, quarantined_configurations};
 
 #[cfg(feature = "mutants")]
 pub use crate::mutants::{Mutant, enable_mutant};

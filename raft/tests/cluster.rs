@@ -11,7 +11,7 @@ use crate::support::{A, B, LoopbackCluster, STORE_KINDS, W, eventually, put_sess
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_nodes_and_a_witness_form_a_cluster_commit_and_replicate() {
-    let lab = LoopbackCluster::formed().await;
+    let lab = LoopbackCluster::started_pair_with_witness().await;
 
     let outcome = lab.cluster(B).control.propose(set_config(0, "one")).await;
     assert_eq!(
@@ -34,7 +34,7 @@ async fn two_nodes_and_a_witness_form_a_cluster_commit_and_replicate() {
         changes.next().await,
         Some(CommittedUpdate::Snapshot(_))
     ));
-    lab.publish(A, vec![put_session(7, 1)]);
+    lab.publish_sessions(A, vec![put_session(7, 1)]);
     loop {
         match changes.next().await.unwrap() {
             CommittedUpdate::Snapshot(all) if all.session(SessionId(7)).is_some() => break,
@@ -56,13 +56,13 @@ async fn two_nodes_and_a_witness_form_a_cluster_commit_and_replicate() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn committed_data_survives_leader_failure() {
-    let mut lab = LoopbackCluster::formed().await;
+    let mut lab = LoopbackCluster::started_pair_with_witness().await;
     for number in 0..20 {
         let command = set_config(number, &format!("configuration {number}"));
         lab.cluster(A).control.propose(command).await.unwrap();
     }
     let sessions: Vec<_> = (0..500).map(|id| put_session(id, 1)).collect();
-    lab.publish(A, sessions);
+    lab.publish_sessions(A, sessions);
     eventually("sessions on both", || {
         [A, B].map(|node| lab.cluster(node).state.state().session_count()) == [500, 500]
     })
@@ -96,11 +96,11 @@ async fn committed_data_survives_leader_failure() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restarted_node_receives_all_sessions_under_a_new_incarnation() {
-    let mut lab = LoopbackCluster::formed().await;
+    let mut lab = LoopbackCluster::started_pair_with_witness().await;
     let first_incarnation = lab.cluster(A).state.incarnation();
     lab.stop(A).await;
     let sessions: Vec<_> = (0..3_000).map(|id| put_session(id, 1)).collect();
-    lab.publish(B, sessions);
+    lab.publish_sessions(B, sessions);
     lab.commit(B, 0, "while away").await;
 
     lab.start(A).await;
@@ -137,9 +137,9 @@ async fn restarted_node_receives_all_sessions_under_a_new_incarnation() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn witness_votes_but_stores_no_configuration_or_sessions() {
-    let mut lab = LoopbackCluster::formed().await;
+    let mut lab = LoopbackCluster::started_pair_with_witness().await;
     lab.commit(A, 0, "secret-of-the-nodes").await;
-    lab.publish(A, vec![put_session(1, 1)]);
+    lab.publish_sessions(A, vec![put_session(1, 1)]);
     let applied = |group: raft::GroupStatus| (group.applied, group.last_log_index);
     eventually("the witness has caught up", || {
         let (node, witness) = (lab.cluster(A), lab.cluster(W));
@@ -161,8 +161,8 @@ async fn witness_votes_but_stores_no_configuration_or_sessions() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sessions_survive_when_the_state_group_loses_its_majority() {
-    let mut lab = LoopbackCluster::formed().await;
-    lab.publish(A, vec![put_session(1, 1), put_session(2, 1)]);
+    let mut lab = LoopbackCluster::started_pair_with_witness().await;
+    lab.publish_sessions(A, vec![put_session(1, 1), put_session(2, 1)]);
     eventually("sessions on B", || {
         lab.cluster(B).state.state().session_count() == 2
     })
@@ -197,7 +197,7 @@ async fn single_node_cluster_commits_and_keeps_its_config_across_restart() {
         lab.set_store_kind(kind);
         lab.start(A).await;
         lab.commit(A, 0, "one").await;
-        lab.publish(A, vec![put_session(1, 1)]);
+        lab.publish_sessions(A, vec![put_session(1, 1)]);
         eventually("the session", || {
             lab.cluster(A).state.state().session_count() == 1
         })
@@ -216,7 +216,7 @@ async fn single_node_cluster_commits_and_keeps_its_config_across_restart() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn garbage_bytes_and_foreign_cluster_members_do_not_disturb_the_cluster() {
-    let lab = LoopbackCluster::formed().await;
+    let lab = LoopbackCluster::started_pair_with_witness().await;
     for garbage in [
         &b"GET / HTTP/1.1\r\n\r\n"[..],
         &[0xff; 4096],
@@ -226,7 +226,7 @@ async fn garbage_bytes_and_foreign_cluster_members_do_not_disturb_the_cluster() 
         // The server may close the connection during the write.
         let _cut = socket.write_all(garbage);
     }
-    let mut foreign = LoopbackCluster::foreign_cluster_for(&lab);
+    let mut foreign = LoopbackCluster::other_cluster_at_same_addresses(&lab);
     foreign.start(B).await;
 
     lab.commit(B, 0, "undisturbed").await;
@@ -294,7 +294,7 @@ async fn pair_without_a_witness_refuses_commits_until_the_peer_returns() {
     let mut lab = LoopbackCluster::pair();
     lab.start_all().await;
     lab.wait_for_voters(&[A, B]).await;
-    lab.publish(A, vec![put_session(1, 1)]);
+    lab.publish_sessions(A, vec![put_session(1, 1)]);
     eventually("the session on B", || {
         lab.cluster(B).state.state().session_count() == 1
     })
@@ -339,10 +339,10 @@ async fn pending_session_changes_coalesce_and_are_bounded_without_quorum() {
     }
     let many: Vec<_> = (0..20).map(|id| put_session(id, 1)).collect();
     let refused = alone.state.publish(many, vec![]).unwrap_err();
-    assert!(refused.refused >= 9, "{refused}");
+    assert!(refused.refused_count >= 9, "{refused}");
     assert_eq!(
         alone.state.refused_change_count(),
-        u64::try_from(refused.refused).unwrap()
+        u64::try_from(refused.refused_count).unwrap()
     );
 
     lab.start(B).await;
@@ -362,7 +362,7 @@ async fn pending_session_changes_coalesce_and_are_bounded_without_quorum() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn port_blocks_are_claimed_through_either_node_and_never_twice() {
-    let lab = LoopbackCluster::formed().await;
+    let lab = LoopbackCluster::started_pair_with_witness().await;
     let claim = |node| ControlCommand::ClaimPortBlocks {
         node,
         address: "198.51.100.1".parse().unwrap(),
@@ -384,7 +384,7 @@ async fn port_blocks_are_claimed_through_either_node_and_never_twice() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn status_lists_all_members_and_the_time_since_each_was_last_seen() {
-    let mut lab = LoopbackCluster::formed().await;
+    let mut lab = LoopbackCluster::started_pair_with_witness().await;
     let status = lab.cluster(B).control.status();
     let kinds: Vec<_> = status.members.iter().map(|member| member.kind).collect();
     assert_eq!(

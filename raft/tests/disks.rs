@@ -35,7 +35,7 @@ async fn configuration_survives_a_restart_of_all_members() {
             .await;
         }
         assert!(lab.cluster(A).state.status().generation > generation);
-        lab.publish(B, vec![put_session(1, 1)]);
+        lab.publish_sessions(B, vec![put_session(1, 1)]);
         eventually("sessions again", || {
             lab.cluster(A).state.state().session_count() == 1
         })
@@ -45,7 +45,7 @@ async fn configuration_survives_a_restart_of_all_members() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_disk_was_replaced_joins_as_a_new_member() {
-    let mut lab = LoopbackCluster::formed().await;
+    let mut lab = LoopbackCluster::started_pair_with_witness().await;
     lab.commit(A, 0, "kept by B").await;
     let before = lab
         .cluster(B)
@@ -261,7 +261,7 @@ async fn assert_rejoin_needs_forced_quorum(
     })
     .await;
     eventually("B to detect A's higher generation", || {
-        b.control.peer_lost_later_generation()
+        b.control.has_peer_lost_newer_commits()
     })
     .await;
     for _ in 0..3 {

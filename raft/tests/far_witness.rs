@@ -17,7 +17,7 @@ async fn cluster_with_distant_witness() -> MemoryCluster {
     let mut trio = MemoryCluster::new();
     trio.timing = Timing::default().with_rtt(WITNESS_RTT);
     trio.network.set_latency(W, WITNESS_RTT / 2);
-    trio.formed().await
+    trio.start_until_all_vote().await
 }
 
 fn group_statuses(trio: &MemoryCluster, id: NodeId) -> [GroupStatus; 2] {

@@ -27,35 +27,35 @@ mod yields;
 
 #[test]
 fn rpc_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("rpc", 300, rpc::run);
+    mutation::run_on_mutated_seeds("rpc", 300, rpc::run);
 }
 
 #[test]
 fn hello_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("hellos", 5_000, hellos::run);
+    mutation::run_on_mutated_seeds("hellos", 5_000, hellos::run);
 }
 
 #[test]
 fn snapshot_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("snapshot", 1_500, snapshot::run);
+    mutation::run_on_mutated_seeds("snapshot", 1_500, snapshot::run);
 }
 
 #[test]
 fn join_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("members", 1_000, members::run);
+    mutation::run_on_mutated_seeds("members", 1_000, members::run);
 }
 
 #[test]
 fn status_message_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("notices", 5_000, notices::run);
+    mutation::run_on_mutated_seeds("notices", 5_000, notices::run);
 }
 
 #[test]
 fn step_down_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("yields", 300, yields::run);
+    mutation::run_on_mutated_seeds("yields", 300, yields::run);
 }
 
 #[test]
 fn backup_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("backup", 2_000, backup::run);
+    mutation::run_on_mutated_seeds("backup", 2_000, backup::run);
 }

@@ -319,7 +319,7 @@ async fn node_join_is_refused_unless_the_heartbeat_key_can_be_provided() {
     // The key is rotated, because a former member may still have the old one.
     assert_ne!(given, HEARTBEAT_KEY);
     assert_eq!(std::fs::read_to_string(&key).unwrap(), given);
-    a.membership().heartbeat_key_rotated().await;
+    a.membership().wait_for_heartbeat_key_rotation().await;
 }
 
 /// A member that cannot save a certificate requests none, because each new one displaces an older one from the member

@@ -18,18 +18,18 @@ const SECOND: Duration = Duration::from_secs(1);
 const FAULT_OFFSETS_MS: [u64; 4] = [10, 330, 660, 990];
 
 /// Starts a cluster whose Raft groups are idle, in quiet mode and led by `A`. Returns `phase_ms` after a heartbeat.
-async fn quiet_cluster(phase_ms: u64) -> MemoryCluster {
-    let trio = MemoryCluster::new().formed().await;
+async fn idle_cluster(phase_ms: u64) -> MemoryCluster {
+    let trio = MemoryCluster::new().start_until_all_vote().await;
     for node in [A, B] {
         trio.cluster(node).set_peer_alive(true);
     }
-    wait_until_quiet(&trio).await;
+    wait_until_groups_are_idle(&trio).await;
     sleep(2 * SECOND + Duration::from_millis(phase_ms)).await;
     assert_eq!(group_statuses(&trio, B).map(|it| it.leader), [Some(A); 2]);
     trio
 }
 
-async fn wait_until_quiet(trio: &MemoryCluster) {
+async fn wait_until_groups_are_idle(trio: &MemoryCluster) {
     let all_quiet = || {
         [A, B, W]
             .iter()
@@ -72,7 +72,7 @@ fn max_election_time(timing: GroupTiming) -> Duration {
 
 #[tokio::test(start_paused = true)]
 async fn idle_leader_sends_one_heartbeat_per_group_and_one_hello_a_second() {
-    let trio = quiet_cluster(10).await;
+    let trio = idle_cluster(10).await;
     let changes = trio.cluster(B).control.status_changes();
     for (from, to, most) in [(A, B, 12), (A, W, 12), (B, A, 4), (W, A, 4)] {
         let sent = count_requests_sent(&trio, from, to).await;
@@ -84,7 +84,7 @@ async fn idle_leader_sends_one_heartbeat_per_group_and_one_hello_a_second() {
 #[tokio::test(start_paused = true)]
 async fn raft_heartbeats_slow_down_only_if_both_nodes_have_a_failure_detector() {
     for node in [A, B] {
-        let trio = MemoryCluster::new().formed().await;
+        let trio = MemoryCluster::new().start_until_all_vote().await;
         trio.cluster(node).set_peer_alive(true);
         sleep(5 * SECOND).await;
         let sent = count_requests_sent(&trio, A, B).await;
@@ -95,7 +95,7 @@ async fn raft_heartbeats_slow_down_only_if_both_nodes_have_a_failure_detector() 
 #[tokio::test(start_paused = true)]
 async fn failed_leader_of_an_idle_group_is_replaced_within_the_election_timeout() {
     for phase_ms in FAULT_OFFSETS_MS {
-        let mut trio = quiet_cluster(phase_ms).await;
+        let mut trio = idle_cluster(phase_ms).await;
         let changes = trio.cluster(B).state.status_changes();
         let clock = Clock::start();
         let lost_at = clock.now();
@@ -117,7 +117,7 @@ async fn failed_leader_of_an_idle_group_is_replaced_within_the_election_timeout(
 #[tokio::test(start_paused = true)]
 async fn leader_failure_missed_by_the_failure_detector_still_causes_an_election() {
     for phase_ms in FAULT_OFFSETS_MS {
-        let mut trio = quiet_cluster(phase_ms).await;
+        let mut trio = idle_cluster(phase_ms).await;
         trio.kill(A).await;
         sleep(SECOND + max_election_time(trio.timing.control)).await;
         assert_eq!(group_statuses(&trio, B).map(|it| it.leader), [Some(B); 2]);
@@ -127,7 +127,7 @@ async fn leader_failure_missed_by_the_failure_detector_still_causes_an_election(
 #[tokio::test(start_paused = true)]
 async fn isolated_member_of_an_idle_group_reports_no_quorum_within_two_election_timeouts() {
     for phase_ms in FAULT_OFFSETS_MS {
-        let trio = quiet_cluster(phase_ms).await;
+        let trio = idle_cluster(phase_ms).await;
         trio.network.partition(&[[A, B], [A, W], [B, W]]);
         sleep(MAX_DETECTION_TIME).await;
         for node in [A, B] {
@@ -148,7 +148,7 @@ async fn isolated_member_of_an_idle_group_reports_no_quorum_within_two_election_
 async fn false_peer_failure_report_causes_no_election() {
     for phase_ms in FAULT_OFFSETS_MS {
         for (node, recovers) in [(A, false), (A, true), (B, false), (B, true)] {
-            let trio = quiet_cluster(phase_ms).await;
+            let trio = idle_cluster(phase_ms).await;
             trio.cluster(node).set_peer_alive(false);
             trio.cluster(node).set_peer_alive(recovers);
             assert_stable(&trio, &[A, B, W]).await;
@@ -160,7 +160,7 @@ async fn false_peer_failure_report_causes_no_election() {
 #[tokio::test(start_paused = true)]
 async fn idle_group_keeps_its_leader_when_the_ha_link_fails() {
     for phase_ms in FAULT_OFFSETS_MS {
-        let trio = quiet_cluster(phase_ms).await;
+        let trio = idle_cluster(phase_ms).await;
         trio.network.partition(&[[A, B]]);
         sleep(MAX_DETECTION_TIME).await;
         for node in [A, B] {
@@ -172,7 +172,7 @@ async fn idle_group_keeps_its_leader_when_the_ha_link_fails() {
 
 #[tokio::test(start_paused = true)]
 async fn witness_failure_restores_fast_raft_heartbeats_and_is_reported() {
-    let mut trio = quiet_cluster(10).await;
+    let mut trio = idle_cluster(10).await;
     let changes = trio.cluster(B).control.status_changes();
     trio.kill(W).await;
     sleep(Duration::from_millis(2_100)).await;
@@ -185,7 +185,7 @@ async fn witness_failure_restores_fast_raft_heartbeats_and_is_reported() {
 async fn write_to_an_idle_raft_group_succeeds_at_the_first_attempt() {
     for node in [A, B] {
         // The leases of both groups have expired.
-        let trio = quiet_cluster(900).await;
+        let trio = idle_cluster(900).await;
         let (cluster, clock) = (trio.cluster(node), Clock::start());
         let started = clock.now();
         let outcome = cluster.control.propose(set_config(0, "first")).await;
@@ -197,13 +197,13 @@ async fn write_to_an_idle_raft_group_succeeds_at_the_first_attempt() {
         sleep(trio.timing.batch_delay + Duration::from_millis(9)).await;
         assert_eq!(trio.cluster(B).state.state().session_count(), 1);
         assert_stable(&trio, &[A, B, W]).await;
-        wait_until_quiet(&trio).await;
+        wait_until_groups_are_idle(&trio).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn status_message_reaches_an_idle_peer_within_one_hello_interval() {
-    let trio = quiet_cluster(10).await;
+    let trio = idle_cluster(10).await;
     let mut changes = trio.cluster(B).state.status_changes();
     for number in 0..8 {
         changes.mark_unchanged();
@@ -221,7 +221,7 @@ async fn status_message_reaches_an_idle_peer_within_one_hello_interval() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_grpc_cluster_commits_before_and_after_a_node_stops() {
-    let mut lab = LoopbackCluster::formed().await;
+    let mut lab = LoopbackCluster::started_pair_with_witness().await;
     for node in [A, B] {
         lab.cluster(node).set_peer_alive(true);
     }

@@ -263,7 +263,7 @@ async fn failed_voter_can_be_removed_after_forcing_quorum() {
 async fn former_single_node_retains_commits_that_its_new_peer_lacks() {
     let mut a = init_cluster("west", "a");
     a.limits.snapshot_interval = 8;
-    a.limits.unreplicated_config_bytes = 1 << 20;
+    a.limits.max_unreplicated_config_bytes = 1 << 20;
     a.start().await;
     a.wait_for_member_list().await;
     for base in 0..100 {

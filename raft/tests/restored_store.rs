@@ -75,7 +75,7 @@ async fn store_copied_during_the_latest_incarnation_catches_up_without_quarantin
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn store_from_before_a_disk_replacement_is_quarantined() {
-    let mut lab = LoopbackCluster::formed().await;
+    let mut lab = LoopbackCluster::started_pair_with_witness().await;
     lab.stop(B).await;
     let old = Backup::take(lab.data_dir(B).join("control"));
     std::fs::remove_dir_all(lab.data_dir(B).join("control")).unwrap();
@@ -366,7 +366,7 @@ async fn committed_entries_are_not_overwritten_by_a_restored_leader_that_lost_th
 /// A leader that lost a committed entry in a restore and is elected again must not overwrite that entry on its peer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn committed_entries_are_not_overwritten_by_their_own_leader_after_its_restore() {
-    let mut lab = LoopbackCluster::formed().await;
+    let mut lab = LoopbackCluster::started_pair_with_witness().await;
     lab.stop_all().await;
     let backups = [A, B].map(|node| Backup::take(lab.data_dir(node)));
     let leader = |lab: &LoopbackCluster, node| lab.cluster(node).control.status().leader;

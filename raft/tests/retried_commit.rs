@@ -21,7 +21,7 @@ fn config_commit(base: Revision, text: &str) -> ControlCommand {
 }
 
 /// Awaits `what` while polling the `first` commit, and panics if that commit completes earlier.
-async fn while_pending<T>(
+async fn await_while_commit_is_pending<T>(
     first: &mut Pin<&mut impl Future<Output = ProposeResult>>,
     what: impl Future<Output = T>,
 ) -> T {
@@ -34,7 +34,7 @@ async fn while_pending<T>(
 
 /// Returns the result of a commit that a later one overtakes after a leader change. With `reconnect_leader`, the former
 /// leader is reconnected.
-async fn overtaken_commit_result(rng_seed: u64, reconnect_leader: bool) -> ProposeResult {
+async fn result_of_superseded_commit(rng_seed: u64, reconnect_leader: bool) -> ProposeResult {
     let mut fixture = DiskFixture::start_all(Topology::PairWithWitness, rng_seed).await;
     let (leader, other) = fixture.leader_and_follower().await;
     let proposer = fixture.cluster(other).clone();
@@ -45,12 +45,13 @@ async fn overtaken_commit_result(rng_seed: u64, reconnect_leader: bool) -> Propo
     let is_written = fixture.eventually("it is on the disk", || {
         fixture.last_stored_index(leader) > before
     });
-    while_pending(&mut first, is_written).await;
+    await_while_commit_is_pending(&mut first, is_written).await;
     fixture.isolate(leader);
     let leads = || fixture.cluster(other).control.status().leader == Some(other);
-    while_pending(&mut first, fixture.eventually("the other one leads", leads)).await;
+    await_while_commit_is_pending(&mut first, fixture.eventually("the other one leads", leads))
+        .await;
     let second = proposer.control.propose(config_commit(base, "second"));
-    let second = while_pending(&mut first, second).await;
+    let second = await_while_commit_is_pending(&mut first, second).await;
     assert!(
         matches!(second, Ok(ControlOutcome::ConfigSet { .. })),
         "{second:?}"
@@ -66,7 +67,7 @@ async fn overtaken_commit_result(rng_seed: u64, reconnect_leader: bool) -> Propo
 #[tokio::test(start_paused = true)]
 async fn retried_commit_has_an_unknown_outcome_while_the_old_leader_is_unreachable() {
     for number in 1..6 {
-        let result = overtaken_commit_result(number, false).await;
+        let result = result_of_superseded_commit(number, false).await;
         assert!(
             matches!(result, Err(ProposeError::Unknown { .. })),
             "{result:?}"
@@ -77,7 +78,7 @@ async fn retried_commit_has_an_unknown_outcome_while_the_old_leader_is_unreachab
 #[tokio::test(start_paused = true)]
 async fn retried_commit_is_reported_stale_once_both_nodes_follow_one_leader() {
     for number in 1..6 {
-        let result = overtaken_commit_result(number, true).await;
+        let result = result_of_superseded_commit(number, true).await;
         assert!(
             matches!(result, Ok(ControlOutcome::ConfigStale { .. })),
             "{result:?}"

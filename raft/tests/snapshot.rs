@@ -16,7 +16,7 @@ const SESSION_COUNT: u128 = 24_000;
 async fn cluster_with_sessions() -> MemoryCluster {
     let mut trio = MemoryCluster::new();
     trio.limits.snapshot_interval = 8;
-    let mut trio = trio.formed().await;
+    let mut trio = trio.start_until_all_vote().await;
     trio.kill(A).await;
     eventually("the other node leads", || {
         let status = trio.cluster(B).state.status();
@@ -82,7 +82,7 @@ fn leader_without_its_peer_uses_large_batches_and_purges_its_log() {
     virtual_time_runtime().block_on(async {
         let mut trio = MemoryCluster::new();
         trio.limits.max_batch_changes = 10;
-        let mut trio = trio.formed().await;
+        let mut trio = trio.start_until_all_vote().await;
         trio.kill(A).await;
         // Advance virtual time until A counts as unreachable.
         tokio::time::sleep(std::time::Duration::from_secs(3)).await;
@@ -255,7 +255,7 @@ fn node_that_cannot_catch_up_becomes_a_voter_in_a_new_state_generation() {
     virtual_time_runtime().block_on(async {
         let mut trio = MemoryCluster::new();
         trio.limits.snapshot_interval = 32;
-        let mut trio = trio.formed().await;
+        let mut trio = trio.start_until_all_vote().await;
         trio.kill(A).await;
         for id in 0..80 {
             open_sessions(&trio, id..id + 1).await;
@@ -273,7 +273,7 @@ fn node_that_cannot_catch_up_becomes_a_voter_in_a_new_state_generation() {
 
 #[tokio::test(start_paused = true)]
 async fn control_log_does_not_grow_with_the_number_of_commits() {
-    let trio = MemoryCluster::new().formed().await;
+    let trio = MemoryCluster::new().start_until_all_vote().await;
     for base in 0..600 {
         let commit = set_config(base, &format!("configuration {base}"));
         trio.cluster(A).control.propose(commit).await.unwrap();

@@ -17,7 +17,7 @@ async fn members_with_certificates_of_one_authority_form_a_cluster() {
     lab.start_all().await;
     lab.wait_for_voters(&[A, B, W]).await;
     lab.commit(B, 0, "over TLS").await;
-    lab.publish(A, vec![put_session(1, 1)]);
+    lab.publish_sessions(A, vec![put_session(1, 1)]);
     eventually("the session on B", || {
         lab.cluster(B).state.state().session_count() == 1
     })
@@ -38,7 +38,7 @@ async fn member_with_another_members_certificate_is_rejected() {
     let refused = lab.try_start(W).await.unwrap_err().to_string();
     assert!(refused.contains("not for member node-3"), "{refused}");
     // Bypass the member's check of its own certificate, so that its peers must reject it.
-    lab.set_alias(W, "node-2");
+    lab.override_own_name(W, "node-2");
     lab.start(W).await;
     lab.assert_member_rejected(W, &[A, B]).await;
 }

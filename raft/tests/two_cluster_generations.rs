@@ -11,7 +11,7 @@ use crate::support::set_config;
 #[test]
 fn witness_joins_one_of_two_cluster_generations_and_the_cluster_reunites() {
     virtual_time_runtime().block_on(async {
-        let mut trio = MemoryCluster::new().formed().await;
+        let mut trio = MemoryCluster::new().start_until_all_vote().await;
         trio.kill(W).await;
         trio.network.partition(&[[A, B]]);
         for (node, text) in [(A, "by A alone"), (B, "by B alone")] {
@@ -55,7 +55,7 @@ fn port_blocks_granted_on_both_sides_of_a_split_are_merged() {
     for count in [8, 70] {
         virtual_time_runtime().block_on(async {
             let address = [203, 0, 113, 1].into();
-            let mut trio = MemoryCluster::new().formed().await;
+            let mut trio = MemoryCluster::new().start_until_all_vote().await;
             trio.kill(W).await;
             trio.network.partition(&[[A, B]]);
             let mut granted = Vec::new();

@@ -78,7 +78,7 @@ fn has_entries(request: &Request) -> bool {
 #[test]
 fn witness_traffic_of_a_busy_pair_stays_below_1_mbit_per_second() {
     virtual_time_runtime().block_on(async {
-        let trio = MemoryCluster::new().formed().await;
+        let trio = MemoryCluster::new().start_until_all_vote().await;
         trio.network.start_recording();
         let committed = || trio.cluster(A).state.status().last_log_index;
         let before = committed();
@@ -100,7 +100,7 @@ fn witness_traffic_of_a_busy_pair_stays_below_1_mbit_per_second() {
 #[test]
 fn witness_traffic_stays_below_1_mbit_per_second_when_one_node_is_down() {
     virtual_time_runtime().block_on(async {
-        let mut trio = MemoryCluster::new().formed().await;
+        let mut trio = MemoryCluster::new().start_until_all_vote().await;
         trio.kill(B).await;
         publish_session_load(&trio, 4).await;
         trio.network.start_recording();

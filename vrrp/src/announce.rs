@@ -10,7 +10,7 @@ use std::time::Duration;
 use types::{Instant, Rate, TokenBucket};
 
 /// The times of the announcement rounds, as offsets from the start of the schedule.
-pub const ROUND_OFFSETS: [Duration; 6] = [
+pub const ANNOUNCEMENT_OFFSETS: [Duration; 6] = [
     Duration::ZERO,
     Duration::from_millis(100),
     Duration::from_millis(500),
@@ -59,7 +59,7 @@ pub struct Announcer {
 struct RunningSchedule {
     started_at: Instant,
     next_at: Instant,
-    /// The index of the next round in [`ROUND_OFFSETS`]; higher values are refreshes.
+    /// The index of the next round in [`ANNOUNCEMENT_OFFSETS`]; higher values are refreshes.
     round: u32,
     /// The indexes of addresses that are due but still waiting for the token bucket.
     queue: VecDeque<usize>,
@@ -112,7 +112,7 @@ impl Announcer {
     pub fn is_refreshing(&self) -> bool {
         self.run
             .as_ref()
-            .is_some_and(|run| run.round as usize > ROUND_OFFSETS.len())
+            .is_some_and(|run| run.round as usize > ANNOUNCEMENT_OFFSETS.len())
     }
 
     /// Stops all announcements, when the node is no longer Active.
@@ -176,10 +176,10 @@ impl RunningSchedule {
     fn advance(&mut self, now: Instant, max_refresh_interval: Duration) {
         self.round = self.round.saturating_add(1);
         let round = self.round as usize;
-        self.next_at = if let Some(after) = ROUND_OFFSETS.get(round) {
+        self.next_at = if let Some(after) = ANNOUNCEMENT_OFFSETS.get(round) {
             self.started_at + *after
         } else {
-            let doublings = u32::try_from(round - ROUND_OFFSETS.len()).unwrap_or(u32::MAX);
+            let doublings = u32::try_from(round - ANNOUNCEMENT_OFFSETS.len()).unwrap_or(u32::MAX);
             let factor = 1_u32.checked_shl(doublings).unwrap_or(u32::MAX);
             now + FIRST_REFRESH_INTERVAL
                 .saturating_mul(factor)
@@ -288,7 +288,7 @@ mod tests {
     fn all_vlans_of_a_trunk_are_announced_in_each_round() {
         let mut announcer = Announcer::new(400, MAX_REFRESH_INTERVAL).for_vlans(200);
         announcer.start(Instant::START);
-        for after in ROUND_OFFSETS {
+        for after in ANNOUNCEMENT_OFFSETS {
             assert_eq!(
                 std::iter::from_fn(|| announcer.next_due_address(Instant::START + after)).count(),
                 400

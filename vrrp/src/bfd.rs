@@ -15,12 +15,12 @@ use wire::build::{BfdEndpoints, bfd_control};
 
 use crate::filter::Filter;
 use crate::plan::BfdPlan;
-use crate::socket::{Device, FramePort};
+use crate::socket::{Device, PacketSocketPair};
 
 const MAX_READS_PER_POLL: usize = 16;
 /// The minimum time allowed for the peer node, which does not receive the same BFD packets, to detect a failure by its
 /// own probes.
-const MIN_DETECTION_SKEW: Duration = Duration::from_millis(150);
+const MIN_PEER_DETECTION_LAG: Duration = Duration::from_millis(150);
 const ADMIN_DOWN_COPIES: u32 = 3;
 
 /// The neighbour's reachability according to its BFD session.
@@ -37,7 +37,7 @@ pub(crate) enum BfdReachability {
 
 impl BfdReachability {
     /// The reachability once the session has changed to `state`.
-    const fn after(self, state: State) -> Self {
+    const fn after_state_change(self, state: State) -> Self {
         match (state, self) {
             (State::Up, _) => Self::Up,
             (State::AdminDown, _) => Self::AdminDown,
@@ -50,7 +50,7 @@ impl BfdReachability {
 #[derive(Debug)]
 pub(crate) struct BfdSession {
     session: Session,
-    port: FramePort,
+    port: PacketSocketPair,
     device: Device,
     endpoints: (IpAddr, IpAddr),
     hops: HopMode,
@@ -85,7 +85,7 @@ impl BfdSession {
         let offset = u16::try_from(discriminator.get() % ports).unwrap_or(0);
         Ok(Self {
             session: Session::new(plan, now),
-            port: FramePort::open(device, &Filter::bfd(endpoints.1, hops))?,
+            port: PacketSocketPair::open(device, &Filter::bfd(endpoints.1, hops))?,
             device,
             endpoints,
             hops,
@@ -141,7 +141,9 @@ impl BfdSession {
                         let _unsent = self.port.send(&self.frame);
                     }
                 }
-                Action::Report(change) => self.reachability = self.reachability.after(change.to),
+                Action::Report(change) => {
+                    self.reachability = self.reachability.after_state_change(change.to);
+                }
             }
         }
         let status = self.session.status();
@@ -168,8 +170,8 @@ impl BfdSession {
 
     /// How much later the peer node may detect the same failure: one and a half packet intervals, or the time for one
     /// unanswered probe.
-    pub(crate) fn detection_skew(&self) -> Duration {
-        (self.detection_time / 2).max(MIN_DETECTION_SKEW)
+    pub(crate) fn peer_detection_lag(&self) -> Duration {
+        (self.detection_time / 2).max(MIN_PEER_DETECTION_LAG)
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {

@@ -9,30 +9,30 @@ use std::sync::Arc;
 
 use crate::filter::Filter;
 use crate::plan::{GroupSettings, MemberPlan};
-use crate::socket::FramePort;
-use crate::unicast::PeerPort;
+use crate::socket::PacketSocketPair;
+use crate::unicast::PeerReplySocket;
 
 impl MemberPlan {
     /// The virtual address that identifies this virtual router in conflict probes.
     pub(crate) fn probe_address(&self) -> Option<IpAddr> {
         let first = self.addresses.virtual_addresses().first().copied();
-        first.filter(|_| !self.announced.is_empty())
+        first.filter(|_| !self.announced_addresses.is_empty())
     }
 }
 
 /// A group's settings with the sockets of its members.
 #[derive(Debug)]
-pub(crate) struct BoundSettings {
+pub(crate) struct SettingsWithSockets {
     pub(crate) settings: GroupSettings,
-    pub(crate) members: Vec<BoundMember>,
+    pub(crate) members: Vec<MemberWithSockets>,
 }
 
-impl BoundSettings {
+impl SettingsWithSockets {
     /// Opens the members' sockets, reusing those in `before` that still apply.
-    pub(crate) fn open(settings: GroupSettings, before: &[BoundMember]) -> Self {
+    pub(crate) fn open(settings: GroupSettings, before: &[MemberWithSockets]) -> Self {
         let open = |plan: &MemberPlan| {
             let known = before.iter().find(|it| plan.is_same_router(&it.plan));
-            BoundMember::open(plan.clone(), known)
+            MemberWithSockets::open(plan.clone(), known)
         };
         Self {
             members: settings.members.iter().map(open).collect(),
@@ -43,36 +43,36 @@ impl BoundSettings {
 
 /// A member plan with its sockets already open.
 #[derive(Clone, Debug)]
-pub(crate) struct BoundMember {
+pub(crate) struct MemberWithSockets {
     pub(crate) plan: MemberPlan,
     /// The advertisement socket; `None` while the device is missing or the socket cannot be opened.
-    pub(crate) port: Option<Arc<FramePort>>,
-    pub(crate) peers: Vec<PeerPort>,
+    pub(crate) port: Option<Arc<PacketSocketPair>>,
+    pub(crate) peers: Vec<PeerReplySocket>,
     /// The socket that receives conflict probes for the member's virtual address.
-    pub(crate) conflict_probe_port: Option<Arc<FramePort>>,
+    pub(crate) conflict_probe_port: Option<Arc<PacketSocketPair>>,
     /// The socket for liveness probes and link hellos.
-    pub(crate) liveness_port: Option<Arc<FramePort>>,
+    pub(crate) liveness_port: Option<Arc<PacketSocketPair>>,
     /// The socket that receives the replies of hosts to link check probes.
-    pub(crate) host_reply_port: Option<Arc<FramePort>>,
+    pub(crate) host_reply_port: Option<Arc<PacketSocketPair>>,
 }
 
-impl BoundMember {
+impl MemberWithSockets {
     /// Opens the member's sockets, reusing those that the same virtual router had `before`. Members never share a
     /// socket, because each frame is delivered only once.
     pub(crate) fn open(plan: MemberPlan, before: Option<&Self>) -> Self {
         let family = plan.addresses.family();
         let before = before.filter(|known| known.plan.resolved_device == plan.resolved_device);
-        let shared = |opened: io::Result<FramePort>| {
+        let shared = |opened: io::Result<PacketSocketPair>| {
             let opened = opened.inspect_err(|error| {
                 tracing::warn!(device = plan.device, %error, "cannot open VRRP sockets on the device");
             });
             opened.ok().map(Arc::new)
         };
-        let open = |filter: Filter| shared(FramePort::open(plan.resolved_device?, &filter));
+        let open = |filter: Filter| shared(PacketSocketPair::open(plan.resolved_device?, &filter));
         let port = before.and_then(|known| known.port.clone());
         let port = port.or_else(|| {
             if plan.advertises {
-                shared(FramePort::open_vrrp(plan.resolved_device?, family))
+                shared(PacketSocketPair::open_vrrp(plan.resolved_device?, family))
             } else {
                 open(Filter::reject_all())
             }
@@ -81,7 +81,7 @@ impl BoundMember {
             let mut known = before.iter().flat_map(|known| &known.peers);
             let known = known.find(|known| known.address == address);
             let socket = known.and_then(|known| known.reply_socket.clone());
-            PeerPort {
+            PeerReplySocket {
                 address,
                 reply_socket: socket.or_else(|| open(Filter::neighbor_replies(address))),
             }

@@ -33,8 +33,8 @@ pub(crate) fn poll_carriers(probe: &LinkStateQuery, requests: &Requests, shutdow
                 Ok(false) | Err(_) => {}
             }
         }
-        if **requests.without_carrier.load() != lost {
-            requests.without_carrier.store(Arc::new(lost));
+        if **requests.devices_without_carrier.load() != lost {
+            requests.devices_without_carrier.store(Arc::new(lost));
             // This fails only if the thread has a wake-up pending.
             let _pending = requests.wake.write(1);
         }

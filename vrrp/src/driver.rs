@@ -27,10 +27,11 @@ use runtime::scheduling::{set_min_time_slice, set_realtime_priority};
 use runtime::{Clock, MailboxSender, Shutdown};
 use types::{Epoch, EpochGate, Instant};
 use vrrp_machine::{
-    DualActive, Event as MachineEvent, Group, MemberId, PeerClaim, PriorityPenalty, TransitionCause,
+    DualActive, Event as MachineEvent, Group, HeartbeatState, MemberId, PriorityPenalty,
+    TransitionCause,
 };
 
-use crate::bound_member::BoundSettings;
+use crate::bound_member::SettingsWithSockets;
 use crate::event::{Event, Transition};
 use crate::ha_links::{self, HaLinks};
 use crate::handle::Requests;
@@ -73,15 +74,15 @@ pub(crate) struct Driver {
     in_maintenance: bool,
     is_paired: bool,
     injected_fault: Option<fault_injection::InjectedFault>,
-    last_settings: Arc<BoundSettings>,
+    last_settings: Arc<SettingsWithSockets>,
     monitor: LinkMonitor,
     requests: Arc<Requests>,
     outputs: DriverOutputs,
     /// The peer's latest heartbeat; `None` after a heartbeat timeout.
-    peer: Option<PeerClaim>,
+    peer: Option<HeartbeatState>,
     /// When [`GroupStatus::is_peer_alive`] becomes false unless another heartbeat arrives; `None` while it is false.
     peer_alive_until: Option<Instant>,
-    watch: peer_failure::PeerWatch,
+    watch: peer_failure::LivenessProbeSchedule,
     /// When the peer's next heartbeat or advertisement becomes overdue; `None` while it is overdue.
     peer_overdue_at: Option<Instant>,
     seen_epoch: Epoch,
@@ -123,7 +124,7 @@ impl Driver {
         outputs: DriverOutputs,
     ) -> Result<Self, StartError> {
         let now = outputs.clock.now();
-        let boot = group.heartbeat_claim(false, now).boot;
+        let boot = group.state_for_heartbeat(false, now).boot;
         let links = HaLinks::open(&plan, boot)?;
         let scheduling = Scheduling::Normal {
             refusal: "not asked yet".to_owned(),
@@ -150,7 +151,7 @@ impl Driver {
             peer: None,
             peer_alive_until: None,
             peer_overdue_at: None,
-            watch: peer_failure::PeerWatch::default(),
+            watch: peer_failure::LivenessProbeSchedule::default(),
             resign_repeats: VecDeque::new(),
             status: Arc::new(ArcSwap::from_pointee(status)),
             next_status_at: now,
@@ -211,16 +212,20 @@ impl Driver {
         // The read fails unless another thread has sent a wake-up.
         let is_woken = has_input && self.requests.wake.read().is_ok();
         self.handle_requests(now);
-        if self.monitor.wants_check(has_input, &mut self.buffer, now) || is_woken {
+        if self
+            .monitor
+            .is_link_state_check_due(has_input, &mut self.buffer, now)
+            || is_woken
+        {
             self.check_devices(now);
         }
         if has_input {
-            self.drain_members(now);
+            self.read_adverts(now);
         }
-        self.drain_ha_links(now);
+        self.read_heartbeats(now);
         if has_input {
-            self.drain_probes(now);
-            self.drain_liveness(now);
+            self.read_conflict_probes(now);
+            self.read_liveness_frames(now);
         }
         self.clear_expired_fault(now);
         self.run_link_checks(now);
@@ -300,7 +305,7 @@ impl Driver {
         poll(&mut polled, PollTimeout::ZERO) != Ok(0)
     }
 
-    fn drain_members(&mut self, now: Instant) {
+    fn read_adverts(&mut self, now: Instant) {
         for index in 0..self.members.len() {
             for _ in 0..MAX_READS_PER_SOCKET {
                 let Some(member) = self.members.get_mut(index) else {
@@ -310,7 +315,7 @@ impl Driver {
                 match member.next_advert(&mut self.buffer, now) {
                     member::AdvertRead::Advert(advert) => {
                         if self.peer.is_none() {
-                            self.expect_next_message(advert.interval.duration(), now);
+                            self.record_peer_message(advert.interval.duration(), now);
                         }
                         self.dispatch(MachineEvent::Heard { member: id, advert }, now);
                     }
@@ -321,7 +326,7 @@ impl Driver {
         }
     }
 
-    fn drain_probes(&mut self, now: Instant) {
+    fn read_conflict_probes(&mut self, now: Instant) {
         let mut received = Vec::new();
         for member in &self.members {
             member.for_each_probe(&mut self.buffer, |probe| received.push((member.id, probe)));
@@ -331,26 +336,27 @@ impl Driver {
         }
     }
 
-    fn drain_ha_links(&mut self, now: Instant) {
+    fn read_heartbeats(&mut self, now: Instant) {
         for index in 0..self.links.len() {
             for _ in 0..MAX_READS_PER_SOCKET {
                 match self.links.read_next(index, &mut self.buffer, now) {
-                    ha_links::LinkRead::Heartbeat(fresh) => {
+                    ha_links::HeartbeatReadResult::Heartbeat(fresh) => {
                         if let Some(sources) = fresh.sources {
                             self.dispatch(MachineEvent::PeerSources(sources), now);
                         }
-                        let summary = |claim: PeerClaim| (claim.state, claim.lost, claim.parting);
+                        let summary =
+                            |claim: HeartbeatState| (claim.state, claim.lost, claim.parting);
                         let until = now + PEER_ALIVE_TIMEOUT;
                         let was_alive = self.peer_alive_until.replace(until).is_some();
                         if !was_alive || self.peer.map(summary) != Some(summary(fresh.claim)) {
                             self.next_status_at = now;
                         }
                         self.peer = Some(fresh.claim);
-                        self.expect_next_message(self.links.send_interval(), now);
+                        self.record_peer_message(self.links.send_interval(), now);
                         self.dispatch(MachineEvent::PeerHeartbeat(fresh.claim), now);
                     }
-                    ha_links::LinkRead::Consumed => {}
-                    ha_links::LinkRead::Empty => break,
+                    ha_links::HeartbeatReadResult::Consumed => {}
+                    ha_links::HeartbeatReadResult::Empty => break,
                 }
             }
         }
@@ -359,7 +365,7 @@ impl Driver {
     /// Reports a late wake-up to the HA links and the state machine before their timers run, so that it is not mistaken
     /// for a peer failure.
     fn record_lateness(&mut self, late: Duration, now: Instant) {
-        self.links.allow_for_lateness(late, now);
+        self.links.compensate_for_late_wakeup(late, now);
         if late >= self.plan.settings.interval {
             self.dispatch(MachineEvent::Late(late), now);
         }
@@ -395,7 +401,7 @@ impl Driver {
         if self.group.is_simulating_failure() {
             return self.links.skip_heartbeat(now);
         }
-        let claim = self.group.heartbeat_claim(self.peer.is_some(), now);
+        let claim = self.group.state_for_heartbeat(self.peer.is_some(), now);
         // A source address that is derived from the device is unknown while the device is missing.
         let members = self.members.iter();
         let advertising = members.filter(|it| it.plan.advertises && it.port().is_some());

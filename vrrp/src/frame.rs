@@ -71,12 +71,12 @@ pub struct ReceivedAdvert {
     pub same_addresses: bool,
     /// Whether the advertisement lists none of the local virtual addresses, which means that another virtual router
     /// uses the same VRID.
-    pub is_foreign: bool,
+    pub is_from_other_virtual_router: bool,
 }
 
 /// Builds and parses the frames of one virtual router.
 #[derive(Clone, Debug)]
-pub struct Framer {
+pub struct FrameCodec {
     vrid: Vrid,
     mac: MacAddr,
     source: IpAddr,
@@ -86,7 +86,7 @@ pub struct Framer {
     unicast_addresses: Vec<IpAddr>,
 }
 
-impl Framer {
+impl FrameCodec {
     /// Creates the framer of a virtual router with the MAC address `mac`, whose advertisements come from `source` (for
     /// IPv6, the device's link-local address).
     pub fn new(
@@ -99,7 +99,7 @@ impl Framer {
             vrid,
             mac,
             source,
-            addresses: addresses.into_advertised(vrid),
+            addresses: addresses.into_advertisement_order(vrid),
             checksum,
             unicast_addresses: Vec::new(),
         }
@@ -155,7 +155,7 @@ impl Framer {
             ),
             VirtualAddresses::V6 { .. } => (false, true),
         };
-        self.build_received(read.header, ip.src.into(), read.checksum_form, comparison)
+        self.to_received_advert(read.header, ip.src.into(), read.checksum_form, comparison)
     }
 
     /// The sender and content of a VRRP version 2 advertisement for this VRID. Such a router uses the same virtual MAC
@@ -192,7 +192,7 @@ impl Framer {
             ),
             VirtualAddresses::V4 { .. } => (false, true),
         };
-        self.build_received(read.header, ip.src.into(), read.checksum_form, comparison)
+        self.to_received_advert(read.header, ip.src.into(), read.checksum_form, comparison)
     }
 
     /// Whether two IPv6 address lists are disjoint. The link-local address derived from the VRID counts only if one
@@ -204,12 +204,12 @@ impl Framer {
         !theirs.iter().any(|ip| counts(*ip) && ours.contains(ip))
     }
 
-    fn build_received(
+    fn to_received_advert(
         &self,
         header: Header,
         source: IpAddr,
         checksum: ChecksumForm,
-        (same_addresses, is_foreign): (bool, bool),
+        (same_addresses, is_from_other_virtual_router): (bool, bool),
     ) -> Result<ReceivedAdvert, Invalid> {
         if source == self.source {
             return Err(Invalid::Own);
@@ -224,7 +224,7 @@ impl Framer {
             },
             checksum,
             same_addresses,
-            is_foreign,
+            is_from_other_virtual_router,
         })
     }
 

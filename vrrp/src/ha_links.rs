@@ -10,11 +10,11 @@ use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
 use types::{Instant, NodeId};
-use vrrp_machine::{PeerClaim, Priority};
+use vrrp_machine::{HeartbeatState, Priority};
 use wire::heartbeat::{Codec, HeartbeatFields};
 
 use crate::event::Event;
-use crate::link::{Freshness, LinkTracker};
+use crate::link::{FreshnessProof, LinkTracker};
 use crate::plan::{GroupPlan, StartError};
 use crate::status::LinkStatus;
 
@@ -24,13 +24,13 @@ use one_link::{HaLink, SocketRead};
 /// A received heartbeat that is newer than all earlier ones on any link.
 #[derive(Debug)]
 pub(crate) struct NewHeartbeat {
-    pub(crate) claim: PeerClaim,
+    pub(crate) claim: HeartbeatState,
     /// The source addresses of the peer's advertisements, if they have changed.
     pub(crate) sources: Option<Vec<IpAddr>>,
 }
 
 #[derive(Debug)]
-pub(crate) enum LinkRead {
+pub(crate) enum HeartbeatReadResult {
     Heartbeat(NewHeartbeat),
     /// A duplicate, an invalid datagram or an error was read, which only updated the link's state. More datagrams may
     /// be pending.
@@ -48,7 +48,7 @@ pub(crate) struct HaLinks {
     /// The interval that heartbeats announce, on which the peer bases its timeout.
     interval: Duration,
     /// The heartbeat interval on which the timeout is based while the peer's process is stalled; see
-    /// [`GroupPlan::stall_interval`].
+    /// [`GroupPlan::heartbeat_interval_for_stalled_peer`].
     stall_interval: Duration,
     peer_interval: Duration,
     failure_detector: FailureDetector,
@@ -72,7 +72,7 @@ impl HaLinks {
             peer: plan.peer,
             codec: Codec::new(&plan.cluster, plan.group.as_str(), key),
             interval: plan.heartbeat_interval(),
-            stall_interval: plan.stall_interval(),
+            stall_interval: plan.heartbeat_interval_for_stalled_peer(),
             peer_interval: Duration::ZERO,
             failure_detector: FailureDetector::default(),
             boot,
@@ -98,7 +98,10 @@ impl HaLinks {
 
     /// Applies the heartbeat and stall intervals of `plan` from the next heartbeat on.
     pub(crate) fn set_timers(&mut self, plan: &GroupPlan) {
-        (self.interval, self.stall_interval) = (plan.heartbeat_interval(), plan.stall_interval());
+        (self.interval, self.stall_interval) = (
+            plan.heartbeat_interval(),
+            plan.heartbeat_interval_for_stalled_peer(),
+        );
     }
 
     fn sends_heartbeats(&self) -> bool {
@@ -124,7 +127,7 @@ impl HaLinks {
     }
 
     /// Sends one heartbeat on every link, if there is a peer.
-    pub(crate) fn send(&mut self, claim: PeerClaim, vrrp_sources: Vec<IpAddr>, now: Instant) {
+    pub(crate) fn send(&mut self, claim: HeartbeatState, vrrp_sources: Vec<IpAddr>, now: Instant) {
         if !self.sends_heartbeats() {
             return;
         }
@@ -134,7 +137,7 @@ impl HaLinks {
             node: claim.node,
             state: claim.state,
             priority: claim.priority.get(),
-            penalty: claim.lost,
+            priority_penalty: claim.lost,
             switchover_reason: claim.parting,
             epoch: claim.epoch,
             // The peer rejects an echo that is older than six of these intervals, and an older release sends rarely.
@@ -152,36 +155,41 @@ impl HaLinks {
         }
     }
 
-    pub(crate) fn read_next(&mut self, index: usize, buffer: &mut [u8], now: Instant) -> LinkRead {
+    pub(crate) fn read_next(
+        &mut self,
+        index: usize,
+        buffer: &mut [u8],
+        now: Instant,
+    ) -> HeartbeatReadResult {
         let Some(link) = self.links.get_mut(index) else {
-            return LinkRead::Empty;
+            return HeartbeatReadResult::Empty;
         };
         let length = match link.receive(buffer) {
             SocketRead::Datagram(length) => length,
-            SocketRead::PortUnreachable => return LinkRead::Consumed,
-            SocketRead::Nothing => return LinkRead::Empty,
+            SocketRead::PortUnreachable => return HeartbeatReadResult::Consumed,
+            SocketRead::Nothing => return HeartbeatReadResult::Empty,
         };
         let bytes = buffer.get(..length).unwrap_or(&[]);
         let decoded = self.codec.decode(bytes).ok();
         let Some(datagram) = decoded.filter(|it| self.peer.is_none_or(|peer| peer == it.node))
         else {
             link.rejected_datagrams += 1;
-            return LinkRead::Consumed;
+            return HeartbeatReadResult::Consumed;
         };
         match link.tracker.accept(&datagram, now) {
-            Ok(taken) if self.is_newest(&datagram, taken) => {
-                LinkRead::Heartbeat(self.accept_heartbeat(datagram))
+            Ok(taken) if self.is_newest_heartbeat(&datagram, taken) => {
+                HeartbeatReadResult::Heartbeat(self.accept_heartbeat(datagram))
             }
-            Ok(_) | Err(_) => LinkRead::Consumed,
+            Ok(_) | Err(_) => HeartbeatReadResult::Consumed,
         }
     }
 
     /// Whether `datagram` is the newest heartbeat so far. Each one arrives on every link, and late on a slow one, but
     /// must count only once.
-    fn is_newest(&self, datagram: &HeartbeatFields, taken: Freshness) -> bool {
+    fn is_newest_heartbeat(&self, datagram: &HeartbeatFields, taken: FreshnessProof) -> bool {
         let this = (datagram.incarnation, datagram.sequence);
         self.newest_heartbeat.is_none_or(|newest| {
-            this > newest || (datagram.incarnation < newest.0 && taken == Freshness::Proven)
+            this > newest || (datagram.incarnation < newest.0 && taken == FreshnessProof::Proven)
         })
     }
 
@@ -195,12 +203,12 @@ impl HaLinks {
             datagram.vrrp_sources
         });
         NewHeartbeat {
-            claim: PeerClaim {
+            claim: HeartbeatState {
                 node: datagram.node,
                 state: datagram.state,
                 epoch: datagram.epoch,
                 priority: Priority::received(datagram.priority),
-                lost: datagram.penalty,
+                lost: datagram.priority_penalty,
                 parting: datagram.switchover_reason,
                 hears_us,
                 boot: datagram.incarnation,
@@ -210,10 +218,10 @@ impl HaLinks {
     }
 
     /// Extends the links' timeouts if the local thread was late, so that unread heartbeats do not count as missing.
-    pub(crate) fn allow_for_lateness(&mut self, late: Duration, now: Instant) {
+    pub(crate) fn compensate_for_late_wakeup(&mut self, late: Duration, now: Instant) {
         if late >= self.interval {
             for link in &mut self.links {
-                link.tracker.allow_for_lateness(now);
+                link.tracker.compensate_for_late_wakeup(now);
             }
         }
     }
@@ -223,7 +231,7 @@ impl HaLinks {
         let mut any = false;
         let mut changes = Vec::new();
         for link in &mut self.links {
-            link.tracker.tolerate_stalls(self.stall_interval);
+            link.tracker.tolerate_peer_stalls(self.stall_interval);
             let (up, change) = link.check_timeout(now);
             any |= up;
             changes.extend(change);
@@ -254,8 +262,10 @@ impl HaLinks {
     }
 
     /// Whether the peer's kernel has reported that the peer process is gone.
-    pub(crate) fn is_refused(&self) -> bool {
-        self.links.iter().any(|link| link.tracker.is_refused())
+    pub(crate) fn is_peer_port_unreachable(&self) -> bool {
+        self.links
+            .iter()
+            .any(|link| link.tracker.is_peer_port_unreachable())
     }
 
     pub(crate) fn status(&self) -> Vec<LinkStatus> {

@@ -10,7 +10,7 @@ use runtime::{Clock, MailboxSender, Subsystem};
 use types::{Epoch, EpochGate, Giid, Instant, NodeId, PerGroup, SwitchoverReason};
 use vrrp_machine::{Group, MemberId, PriorityPenalty};
 
-use crate::bound_member::{BoundMember, BoundSettings};
+use crate::bound_member::{MemberWithSockets, SettingsWithSockets};
 use crate::driver::{Driver, DriverOutputs};
 use crate::event::Event;
 use crate::link_checks::LinkCheckPlan;
@@ -36,7 +36,7 @@ const RELEASE_REASONS: [SwitchoverReason; 7] = [
     SwitchoverReason::Apart,
     SwitchoverReason::Revert,
 ];
-const NO_RELEASE: u8 = u8::MAX;
+const NO_RELEASE_REQUESTED: u8 = u8::MAX;
 
 /// The value that encodes "no peer" in the atomic peer field; it is outside the range of node IDs.
 const NO_PEER: u16 = u16::MAX;
@@ -45,13 +45,13 @@ const NO_PEER: u16 = u16::MAX;
 /// repeated releases merge, and the newest peer and neighbour list replace older ones.
 #[derive(Debug)]
 pub(crate) struct Requests {
-    seen_epoch: AtomicU64,
+    highest_recorded_epoch: AtomicU64,
     other_groups_epoch: AtomicU64,
-    /// The pending release request: an index into [`RELEASE_REASONS`], or `NO_RELEASE`.
+    /// The pending release request: an index into [`RELEASE_REASONS`], or `NO_RELEASE_REQUESTED`.
     release: AtomicU8,
     peer: AtomicU16,
     neighbors: ArcSwap<Vec<NeighborPlan>>,
-    settings: ArcSwap<BoundSettings>,
+    settings: ArcSwap<SettingsWithSockets>,
     expected_devices: ArcSwapOption<BTreeMap<Giid, String>>,
     penalty: ArcSwap<PriorityPenalty>,
     in_maintenance: AtomicBool,
@@ -59,20 +59,20 @@ pub(crate) struct Requests {
     pub(crate) simulate_node_failure: AtomicBool,
     /// The ID of the interface whose link failure is to be simulated; `u32::MAX` for none.
     injected_fault: AtomicU32,
-    pub(crate) recall: AtomicBool,
+    pub(crate) role_back_requested: AtomicBool,
     /// The devices that [`crate::carrier`] has found without a carrier.
-    pub(crate) without_carrier: ArcSwap<Vec<String>>,
+    pub(crate) devices_without_carrier: ArcSwap<Vec<String>>,
     pub(crate) link_checks: ArcSwap<LinkCheckPlan>,
     pub(crate) wake: EventFd,
 }
 
 impl Requests {
-    fn new(plan: &GroupPlan, bound: BoundSettings) -> std::io::Result<Self> {
+    fn new(plan: &GroupPlan, bound: SettingsWithSockets) -> std::io::Result<Self> {
         let flags = EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC;
         Ok(Self {
-            seen_epoch: AtomicU64::new(plan.initial_epoch.0),
+            highest_recorded_epoch: AtomicU64::new(plan.initial_epoch.0),
             other_groups_epoch: AtomicU64::new(0),
-            release: AtomicU8::new(NO_RELEASE),
+            release: AtomicU8::new(NO_RELEASE_REQUESTED),
             peer: AtomicU16::new(encode_peer(plan.peer)),
             neighbors: ArcSwap::from_pointee(plan.neighbors.clone()),
             settings: ArcSwap::from_pointee(bound),
@@ -82,16 +82,16 @@ impl Requests {
             announce: AtomicBool::new(false),
             simulate_node_failure: AtomicBool::new(false),
             injected_fault: AtomicU32::new(u32::MAX),
-            recall: AtomicBool::new(false),
-            without_carrier: ArcSwap::default(),
+            role_back_requested: AtomicBool::new(false),
+            devices_without_carrier: ArcSwap::default(),
             link_checks: ArcSwap::default(),
             wake: EventFd::from_value_and_flags(0, flags)?,
         })
     }
 
     /// The highest epoch that the node has reported from the control group.
-    pub(crate) fn seen_epoch(&self) -> Epoch {
-        Epoch(self.seen_epoch.load(Ordering::Acquire))
+    pub(crate) fn highest_recorded_epoch(&self) -> Epoch {
+        Epoch(self.highest_recorded_epoch.load(Ordering::Acquire))
     }
 
     /// The highest epoch of other groups that was reported since the last call.
@@ -101,7 +101,7 @@ impl Requests {
     }
 
     pub(crate) fn take_release(&self) -> Option<SwitchoverReason> {
-        let index = self.release.swap(NO_RELEASE, Ordering::AcqRel);
+        let index = self.release.swap(NO_RELEASE_REQUESTED, Ordering::AcqRel);
         RELEASE_REASONS.get(usize::from(index)).copied()
     }
 
@@ -111,11 +111,11 @@ impl Requests {
     }
 
     /// The most recently requested group settings, with their sockets. Each change is a new `Arc`.
-    pub(crate) fn settings(&self) -> Arc<BoundSettings> {
+    pub(crate) fn settings(&self) -> Arc<SettingsWithSockets> {
         self.settings.load_full()
     }
 
-    /// Whether a commit is removing `member`; see [`Handle::expect_interfaces`].
+    /// Whether a commit is removing `member`; see [`Handle::set_pending_interface_devices`].
     pub(crate) fn is_being_removed(&self, member: &MemberPlan) -> bool {
         let devices = self.expected_devices.load();
         devices
@@ -157,7 +157,7 @@ pub struct Handle {
 impl Handle {
     /// Reports an epoch that the control group has recorded. An Active node with a lower epoch steps down at once.
     pub fn report_recorded_epoch(&self, epoch: Epoch) {
-        let highest = &self.requests.seen_epoch;
+        let highest = &self.requests.highest_recorded_epoch;
         highest.fetch_max(epoch.0, Ordering::AcqRel);
         self.wake();
     }
@@ -206,19 +206,19 @@ impl Handle {
     /// repeated call retries the sockets that failed to open.
     pub fn reconfigure(&self, settings: GroupSettings) {
         let before = self.requests.settings();
-        if before.settings != settings || !before.members.iter().all(BoundMember::is_open) {
-            let bound = BoundSettings::open(settings, &before.members);
+        if before.settings != settings || !before.members.iter().all(MemberWithSockets::is_open) {
+            let bound = SettingsWithSockets::open(settings, &before.members);
             self.requests.settings.store(Arc::new(bound));
             self.wake();
         }
     }
 
     /// Stops all advertisements and announcements, for a group that has lost its last interface.
-    pub fn retire(&self) {
+    pub fn stop_advertising(&self) {
         let mut settings = self.requests.settings().settings.clone();
         for member in &mut settings.members {
             member.advertises = false;
-            member.announced.clear();
+            member.announced_addresses.clear();
             member.unicast_peers.clear();
         }
         self.reconfigure(settings);
@@ -226,7 +226,7 @@ impl Handle {
 
     /// Sets the device of each interface in the configuration that the data plane is about to apply. The group ignores
     /// the link state of members that are not listed, because releasing a device can take its link down.
-    pub fn expect_interfaces(&self, devices: BTreeMap<Giid, String>) {
+    pub fn set_pending_interface_devices(&self, devices: BTreeMap<Giid, String>) {
         self.requests
             .expected_devices
             .store(Some(Arc::new(devices)));
@@ -242,7 +242,7 @@ impl Handle {
 
     /// Announces the virtual addresses to all neighbours again. Does nothing unless this node is Active.
     pub fn announce(&self) {
-        self.raise(&self.requests.announce);
+        self.set_flag_and_wake(&self.requests.announce);
     }
 
     /// Releases the active role; does nothing unless this node is Active. The node keeps forwarding until another one
@@ -251,7 +251,7 @@ impl Handle {
         tracing::info!(reason = ?reason, "redundancy group is asked to hand over");
         let index = RELEASE_REASONS.iter().position(|known| *known == reason);
         let index = index.and_then(|index| u8::try_from(index).ok());
-        let index = index.unwrap_or(NO_RELEASE);
+        let index = index.unwrap_or(NO_RELEASE_REQUESTED);
         self.requests.release.fetch_min(index, Ordering::AcqRel);
         self.wake();
     }
@@ -261,7 +261,7 @@ impl Handle {
     /// the peer has taken over. Does nothing unless this node is Active and in contact with its peer.
     pub fn simulate_node_failure(&self) {
         tracing::info!("redundancy group is asked to simulate a node failure");
-        self.raise(&self.requests.simulate_node_failure);
+        self.set_flag_and_wake(&self.requests.simulate_node_failure);
     }
 
     /// Simulates a carrier loss on `interface` until the other node has taken over, for
@@ -277,7 +277,7 @@ impl Handle {
 
     /// Requests the active role back from the peer after a drill (a failover test).
     pub fn request_role_back(&self) {
-        self.raise(&self.requests.recall);
+        self.set_flag_and_wake(&self.requests.role_back_requested);
     }
 
     /// The redundancy group's newest status snapshot, at most a tenth of a second old.
@@ -285,7 +285,7 @@ impl Handle {
         self.status.load_full()
     }
 
-    fn raise(&self, flag: &AtomicBool) {
+    fn set_flag_and_wake(&self, flag: &AtomicBool) {
         flag.store(true, Ordering::Release);
         self.wake();
     }
@@ -308,7 +308,7 @@ pub fn start(
     subsystem: &mut Subsystem,
 ) -> Result<Handle, StartError> {
     gate.close();
-    let bound = BoundSettings::open(plan.settings.clone(), &[]);
+    let bound = SettingsWithSockets::open(plan.settings.clone(), &[]);
     let members = (0..u8::MAX)
         .zip(&bound.members)
         .map(|(id, it)| Member::new(MemberId(id), it.clone(), plan.checksum))

@@ -21,11 +21,11 @@ const MAX_ROUND_TRIP: Duration = Duration::from_millis(250);
 /// A rejected heartbeat: replayed, or from an earlier incarnation.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("the heartbeat has been seen before or is older than what has been seen")]
-pub struct Replayed;
+pub struct ReplayedHeartbeat;
 
 /// The evidence that an accepted heartbeat was sent recently.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Freshness {
+pub enum FreshnessProof {
     /// The heartbeat echoes one that this node has just sent, which proves that it is recent.
     Proven,
     /// The heartbeat has a new incarnation or sequence number, but no recent echo.
@@ -47,7 +47,7 @@ pub(crate) struct HeartbeatCounts {
     pub(crate) received: u64,
     pub(crate) lost: u64,
     /// Heartbeats lost in short gaps, as opposed to outages.
-    pub(crate) scattered: u64,
+    pub(crate) lost_sporadically: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -76,14 +76,14 @@ pub struct LinkTracker {
     /// When the oldest ping since the last reply was sent.
     unanswered_since: Option<Instant>,
     /// The heartbeat interval on which the timeout is based while the peer's process is stalled; see
-    /// [`LinkTracker::tolerate_stalls`].
+    /// [`LinkTracker::tolerate_peer_stalls`].
     stall_interval: Duration,
     /// Whether the peer's kernel has reported since the last heartbeat that the process is gone.
-    is_refused: bool,
+    is_peer_port_unreachable: bool,
     rtt: Option<Duration>,
-    round_trips: DurationHistogram,
+    rtt_histogram: DurationHistogram,
     pub(crate) counts: HeartbeatCounts,
-    replayed: u64,
+    replayed_count: u64,
 }
 
 impl LinkTracker {
@@ -101,29 +101,29 @@ impl LinkTracker {
         &mut self,
         datagram: &HeartbeatFields,
         now: Instant,
-    ) -> Result<Freshness, Replayed> {
+    ) -> Result<FreshnessProof, ReplayedHeartbeat> {
         let fresh_echo = self.fresh_echo(datagram, now);
         match self.last {
             Some(last) if last.boot == datagram.incarnation => {
                 let step = datagram.sequence.saturating_sub(last.sequence);
                 if step == 0 {
-                    self.replayed += 1;
-                    return Err(Replayed);
+                    self.replayed_count += 1;
+                    return Err(ReplayedHeartbeat);
                 }
                 self.counts.lost += step - 1;
                 if step <= MIN_OUTAGE_GAP {
-                    self.counts.scattered += step - 1;
+                    self.counts.lost_sporadically += step - 1;
                 }
             }
             Some(last) if datagram.incarnation < last.boot && fresh_echo.is_none() => {
-                self.replayed += 1;
-                return Err(Replayed);
+                self.replayed_count += 1;
+                return Err(ReplayedHeartbeat);
             }
             Some(_) | None => {}
         }
         self.counts.received += 1;
         self.up = true;
-        self.is_refused = false;
+        self.is_peer_port_unreachable = false;
         self.kernel_replied = false;
         self.ping_times = None;
         if let Some(echo) = fresh_echo {
@@ -137,27 +137,27 @@ impl LinkTracker {
             interval: datagram.interval,
             echoed: fresh_echo.map(|echo| echo.sent_at_ns),
         });
-        Ok(fresh_echo.map_or(Freshness::Plausible, |_| Freshness::Proven))
+        Ok(fresh_echo.map_or(FreshnessProof::Plausible, |_| FreshnessProof::Proven))
     }
 
     /// Marks the link down after a port unreachable error, which shows that the peer's process is gone.
     pub const fn on_port_unreachable(&mut self) {
         self.up = false;
-        self.is_refused = true;
+        self.is_peer_port_unreachable = true;
     }
 
     /// Whether a port unreachable error has arrived since the last heartbeat.
-    pub const fn is_refused(&self) -> bool {
-        self.is_refused
+    pub const fn is_peer_port_unreachable(&self) -> bool {
+        self.is_peer_port_unreachable
     }
 
     /// The distribution of all measured round-trip times.
-    pub const fn round_trips(&self) -> DurationHistogram {
-        self.round_trips
+    pub const fn rtt_histogram(&self) -> DurationHistogram {
+        self.rtt_histogram
     }
 
     /// Delays the link's timeout by one heartbeat interval, because the local thread was late.
-    pub fn allow_for_lateness(&mut self, now: Instant) {
+    pub fn compensate_for_late_wakeup(&mut self, now: Instant) {
         if let Some(last) = self.last {
             // The grace period is granted only once per received heartbeat.
             if self.grace_until < last.at {
@@ -221,7 +221,7 @@ impl LinkTracker {
     }
 
     /// Keeps the link up for [`EXTENDED_TIMEOUT_INTERVALS`] times `interval` without heartbeats, as long as the peer's kernel answers.
-    pub const fn tolerate_stalls(&mut self, interval: Duration) {
+    pub const fn tolerate_peer_stalls(&mut self, interval: Duration) {
         self.stall_interval = interval;
     }
 
@@ -245,7 +245,7 @@ impl LinkTracker {
         self.last.filter(|_| self.up).map(|last| Echo {
             incarnation: last.boot,
             sent_at_ns: last.sent_at,
-            held_ns: u64::try_from((now - last.at).as_nanos()).unwrap_or(u64::MAX),
+            echo_delay_ns: u64::try_from((now - last.at).as_nanos()).unwrap_or(u64::MAX),
         })
     }
 
@@ -271,8 +271,8 @@ impl LinkTracker {
     }
 
     /// The number of heartbeats rejected as replays.
-    pub const fn replayed(&self) -> u64 {
-        self.replayed
+    pub const fn replayed_count(&self) -> u64 {
+        self.replayed_count
     }
 
     /// The echo in `datagram`, if it is of a recent local heartbeat, which proves that it is not an old replay.
@@ -288,10 +288,10 @@ impl LinkTracker {
 
     fn measure_rtt(&mut self, echo: Echo, now: Instant) {
         let away = now - Instant::from_nanos(echo.sent_at_ns);
-        let Some(round_trip) = away.checked_sub(Duration::from_nanos(echo.held_ns)) else {
+        let Some(round_trip) = away.checked_sub(Duration::from_nanos(echo.echo_delay_ns)) else {
             return;
         };
-        self.round_trips.add(round_trip);
+        self.rtt_histogram.add(round_trip);
         // RFC 6298's weight: one in eight.
         self.rtt = Some(match self.rtt {
             None => round_trip,

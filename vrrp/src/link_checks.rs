@@ -21,7 +21,7 @@ const PER_VLAN_PENALTY: u16 = 16;
 const MAX_PENALIZED_VLANS: usize = 8;
 /// The priority penalty that hands the active role to the peer, so that it can test a device; the smallest that
 /// outweighs any difference of priorities.
-const ROLE_TRIAL_PENALTY: u16 = 254;
+const TEST_SWITCHOVER_PENALTY: u16 = 254;
 
 /// The networks that the link checks test, and the peer's results from its status message.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -116,18 +116,18 @@ impl LinkChecks {
     pub(crate) fn on_hello(&mut self, member: &Member, (src, hello): (MacAddr, Hello)) {
         let check = self.devices.get_mut(member.device());
         if let Some(reply) =
-            check.and_then(|it| it.on_hello(hello.interface, src, hello.receives_peer))
+            check.and_then(|it| it.on_hello(hello.interface, src, hello.receives_peer_hellos))
         {
             self.send(member, reply);
         }
-        self.add_suggested_hosts(&hello.unreachable_hosts);
+        self.add_probe_targets_from_peer(&hello.unreachable_hosts);
         self.peer_reachable_hosts = hello.reachable_hosts;
     }
 
-    fn add_suggested_hosts(&mut self, hosts: &[(Giid, IpAddr)]) {
+    fn add_probe_targets_from_peer(&mut self, hosts: &[(Giid, IpAddr)]) {
         for check in self.devices.values_mut() {
             for &(interface, host) in hosts {
-                check.add_suggested_host(interface, host);
+                check.add_probe_target_from_peer(interface, host);
             }
         }
     }
@@ -141,7 +141,7 @@ impl LinkChecks {
         now: Instant,
     ) {
         self.next_at = now + LINK_CHECK_INTERVAL;
-        self.add_suggested_hosts(&Arc::clone(&self.plan).peer_unanswered_hosts);
+        self.add_probe_targets_from_peer(&Arc::clone(&self.plan).peer_unanswered_hosts);
         for member in members {
             let check = self.devices.get_mut(member.device());
             if let Some((check, port)) = check.zip(member.host_reply_port.as_ref()) {
@@ -152,7 +152,7 @@ impl LinkChecks {
                 });
             }
         }
-        let hears_peer = self.devices.values().any(DeviceCheck::receives_peer);
+        let hears_peer = self.devices.values().any(DeviceCheck::receives_peer_hellos);
         let peer_reachable_hosts = hears_peer
             .then_some(self.peer_reachable_hosts.as_slice())
             .or(self.plan.peer_reachable_hosts.as_deref());
@@ -161,7 +161,7 @@ impl LinkChecks {
             if let Some(member) = members.iter().find(|it| it.device() == name) {
                 let inputs = TickInputs {
                     has_carrier: member.has_carrier,
-                    has_address: !member.plan.announced.is_empty(),
+                    has_address: !member.plan.announced_addresses.is_empty(),
                     is_active,
                     peer_reachable_hosts,
                 };
@@ -191,7 +191,7 @@ impl LinkChecks {
         let isolated = working.filter(|(_, it)| *it == Connectivity::Isolated);
         let penalties = isolated.take(MAX_PENALIZED_VLANS).map(|_| PER_VLAN_PENALTY);
         self.penalty = match penalties.sum() {
-            0 if devices().any(DeviceCheck::is_role_trial_due) => ROLE_TRIAL_PENALTY,
+            0 if devices().any(DeviceCheck::is_test_switchover_due) => TEST_SWITCHOVER_PENALTY,
             0 => 0,
             sum => ISOLATED_VLAN_PENALTY + sum,
         };
@@ -208,12 +208,14 @@ impl LinkChecks {
         let mac = member.plan.device_mac();
         let frame = match transmit {
             LinkCheckFrame::Hello {
-                dst, receives_peer, ..
+                dst,
+                receives_peer_hellos,
+                ..
             } => {
                 let hello = Hello {
                     node: self.node,
                     interface,
-                    receives_peer,
+                    receives_peer_hellos,
                     reachable_hosts: self.status.reachable_hosts.clone(),
                     unreachable_hosts: self.status.unanswered_hosts.clone(),
                 };

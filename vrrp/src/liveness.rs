@@ -11,7 +11,7 @@ use vrrp_machine::Family;
 use wire::liveness::{self, Message};
 
 use crate::plan::MemberPlan;
-use crate::socket::FramePort;
+use crate::socket::PacketSocketPair;
 
 /// The interval between two liveness probes while heartbeats arrive.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -56,7 +56,7 @@ impl ProbeResults {
     }
 
     /// Ages the last received message by one probe interval, and discards it once it is too old.
-    pub(crate) fn advance_age(&mut self) {
+    pub(crate) fn age_last_message(&mut self) {
         let aged = self.last_message.map(|(mac, age)| (mac, age + 1));
         self.last_message = aged.filter(|(_, age)| *age <= MAX_MISSED_PROBES);
     }
@@ -65,7 +65,7 @@ impl ProbeResults {
 /// The socket and results of one virtual router's liveness probes.
 #[derive(Debug)]
 pub(crate) struct LivenessProber {
-    pub(crate) port: Option<Arc<FramePort>>,
+    pub(crate) port: Option<Arc<PacketSocketPair>>,
     pub(crate) path: ProbeResults,
 }
 
@@ -80,7 +80,7 @@ impl LivenessProber {
             let (vrid, is_ipv6) = vrid_and_is_ipv6(plan);
             let message = Message {
                 is_reply: false,
-                was_broadcast: dst.is_group(),
+                was_broadcast: dst.is_multicast_or_broadcast(),
                 is_ipv6,
                 vrid,
                 incarnation,
@@ -140,7 +140,12 @@ fn vrid_and_is_ipv6(plan: &MemberPlan) -> (u8, bool) {
     (plan.vrid.get(), plan.addresses.family() == Family::V6)
 }
 
-fn send_message(port: Option<&FramePort>, plan: &MemberPlan, dst: MacAddr, message: Message) {
+fn send_message(
+    port: Option<&PacketSocketPair>,
+    plan: &MemberPlan,
+    dst: MacAddr,
+    message: Message,
+) {
     let mut frame = Vec::new();
     liveness::write(&mut frame, dst, plan.device_mac(), message);
     // An error counts as a lost probe.

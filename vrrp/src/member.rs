@@ -13,11 +13,11 @@ use wire::vrrp::ChecksumForm;
 use wire::{build, probe};
 
 use crate::announce::Announcer;
-use crate::bound_member::BoundMember;
-use crate::frame::{Framer, Invalid};
+use crate::bound_member::MemberWithSockets;
+use crate::frame::{FrameCodec, Invalid};
 use crate::liveness::{LivenessProber, ProbeResults};
 use crate::plan::MemberPlan;
-use crate::socket::FramePort;
+use crate::socket::PacketSocketPair;
 use crate::status::{MemberStateChange, MemberStatus, Vrrpv2Router};
 use crate::unicast::UnicastPeers;
 
@@ -30,14 +30,14 @@ pub(crate) struct Member {
     pub(crate) id: MemberId,
     pub(crate) plan: MemberPlan,
     checksum: ChecksumForm,
-    framer: Framer,
+    framer: FrameCodec,
     /// The advertisement socket; `None` while the device is missing.
-    pub(crate) port: Option<Arc<FramePort>>,
+    pub(crate) port: Option<Arc<PacketSocketPair>>,
     unicast: UnicastPeers,
-    pub(crate) conflict_probe_port: Option<Arc<FramePort>>,
+    pub(crate) conflict_probe_port: Option<Arc<PacketSocketPair>>,
     pub(crate) liveness: LivenessProber,
     /// The socket that receives the replies of hosts to link check probes.
-    pub(crate) host_reply_port: Option<Arc<FramePort>>,
+    pub(crate) host_reply_port: Option<Arc<PacketSocketPair>>,
     pub(crate) has_carrier: bool,
     /// Whether the device has a carrier, and the link check has not found it dead.
     pub(crate) link_up: bool,
@@ -70,13 +70,13 @@ struct Counters {
 }
 
 impl Member {
-    pub(crate) fn new(id: MemberId, bound: BoundMember, checksum: ChecksumForm) -> Self {
+    pub(crate) fn new(id: MemberId, bound: MemberWithSockets, checksum: ChecksumForm) -> Self {
         let mut unicast = UnicastPeers::default();
         unicast.set_peers(bound.peers);
         Self {
             id,
             announcer: build_announcer(&bound.plan),
-            framer: build_framer(&bound.plan, checksum),
+            framer: build_frame_codec(&bound.plan, checksum),
             port: bound.port,
             unicast,
             conflict_probe_port: bound.conflict_probe_port,
@@ -104,12 +104,12 @@ impl Member {
 
     /// Applies the settings and sockets of `next` to this virtual router. Returns whether the virtual addresses must be
     /// announced again.
-    pub(crate) fn reconfigure(&mut self, next: &BoundMember) -> bool {
+    pub(crate) fn reconfigure(&mut self, next: &MemberWithSockets) -> bool {
         let (old, new) = (&self.plan, &next.plan);
         let has_moved = (new.resolved_device, new.mac) != (old.resolved_device, old.mac);
         let has_changed = has_moved
             || new.max_refresh_interval != old.max_refresh_interval
-            || new.announced != old.announced;
+            || new.announced_addresses != old.announced_addresses;
         if has_moved {
             self.liveness.path = ProbeResults::default();
         }
@@ -120,7 +120,7 @@ impl Member {
         self.unicast.set_peers(next.peers);
         self.plan = next.plan;
         self.port = next.port;
-        self.framer = build_framer(&self.plan, self.checksum);
+        self.framer = build_frame_codec(&self.plan, self.checksum);
         if has_changed {
             // The foreign router may have been the peer, which applied the new addresses first.
             self.counters.foreign_router = None;
@@ -132,7 +132,7 @@ impl Member {
     }
 
     /// The advertisement socket; `None` while the device is missing.
-    pub(crate) fn port(&self) -> Option<&FramePort> {
+    pub(crate) fn port(&self) -> Option<&PacketSocketPair> {
         self.port.as_deref()
     }
 
@@ -168,7 +168,7 @@ impl Member {
         };
         let frame = buffer.get(..length).unwrap_or(&[]);
         match self.framer.parse(frame) {
-            Ok(received) if received.is_foreign => {
+            Ok(received) if received.is_from_other_virtual_router => {
                 let advert = received.advert;
                 let until = now + advert.interval.duration() * 4;
                 self.counters.address_list_mismatches += 1;
@@ -260,7 +260,8 @@ impl Member {
         let mut any = false;
         for _ in 0..ANNOUNCEMENT_BATCH {
             let due = self.announcer.next_due_address(now);
-            let Some(&(vlan, address)) = due.and_then(|index| self.plan.announced.get(index))
+            let Some(&(vlan, address)) =
+                due.and_then(|index| self.plan.announced_addresses.get(index))
             else {
                 break;
             };
@@ -344,7 +345,7 @@ impl Member {
             priority: router.plan().priority.get(),
             interval,
             active_router: active_router.filter(|_| self.plan.advertises),
-            became_active: counters.became_active,
+            became_active_count: counters.became_active,
             state_changes: counters.state_changes.clone(),
             resignations_sent: counters.resignations_sent,
             announcements: self.announcer.counts,
@@ -376,12 +377,13 @@ pub(crate) enum AdvertRead {
 }
 
 fn build_announcer(plan: &MemberPlan) -> Announcer {
-    Announcer::new(plan.announced.len(), plan.max_refresh_interval).for_vlans(plan.interfaces.len())
+    Announcer::new(plan.announced_addresses.len(), plan.max_refresh_interval)
+        .for_vlans(plan.interfaces.len())
 }
 
-fn build_framer(plan: &MemberPlan, checksum: ChecksumForm) -> Framer {
+fn build_frame_codec(plan: &MemberPlan, checksum: ChecksumForm) -> FrameCodec {
     let mac = plan.mac.unwrap_or_else(|| plan.device_mac());
     let addresses = plan.addresses.clone();
-    Framer::new((plan.vrid, mac), plan.source(), addresses, checksum)
+    FrameCodec::new((plan.vrid, mac), plan.source(), addresses, checksum)
         .with_unicast_addresses(plan.local_addresses.clone())
 }

@@ -29,7 +29,12 @@ impl LinkMonitor {
     }
 
     /// Drains the netlink events if there may be any, and returns whether the link states should be read now.
-    pub(crate) fn wants_check(&mut self, has_input: bool, buffer: &mut [u8], now: Instant) -> bool {
+    pub(crate) fn is_link_state_check_due(
+        &mut self,
+        has_input: bool,
+        buffer: &mut [u8],
+        now: Instant,
+    ) -> bool {
         let event = has_input && self.events.drain(buffer);
         let due = now >= self.next_check_at;
         if event || due {

@@ -24,7 +24,7 @@ const MIN_HOST_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The two nodes' BFD sessions come up within this time of each other, because packets are sent once a second until
 /// then (RFC 5880 §6.8.3).
-const BFD_BRING_UP_SKEW: Duration = Duration::from_secs(3);
+const PEER_BFD_STARTUP_LAG: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct NeighborChange {
@@ -32,7 +32,7 @@ pub(crate) struct NeighborChange {
     pub(crate) reachability: NeighborReachability,
     /// The neighbour's device and BFD detection time, if the neighbour is the other VRRP router and its BFD session has
     /// just timed out.
-    pub(crate) router_timeout: Option<(String, Duration)>,
+    pub(crate) other_router_bfd_timeout: Option<(String, Duration)>,
 }
 
 #[derive(Debug)]
@@ -115,17 +115,17 @@ impl Neighbors {
             neighbor.poll_bfd(buffer, &mut self.discriminator, now);
             // Report the timeout separately, because a session that has just recovered may fail again without a change
             // of reachability.
-            let router_timeout = neighbor.router_bfd_timeout().filter(|_| !had_timed_out);
+            let other_router_bfd_timeout = neighbor.router_bfd_timeout().filter(|_| !had_timed_out);
             if neighbor.tracker.next_probe_at() <= now {
                 neighbor.send_probe(&mut self.frame, now);
             }
             let reachability = neighbor.tracker.reachability();
-            if reachability != neighbor.reported || router_timeout.is_some() {
+            if reachability != neighbor.reported || other_router_bfd_timeout.is_some() {
                 neighbor.reported = reachability;
                 changes.push(NeighborChange {
                     address: neighbor.plan.address,
                     reachability,
-                    router_timeout,
+                    other_router_bfd_timeout,
                 });
             }
         }
@@ -154,7 +154,7 @@ impl Neighbors {
         let tracked = tracked.filter(|neighbor| has_link(&neighbor.plan.device));
         PriorityPenalty::from_neighbors(tracked.map(|neighbor| NeighborPenaltyInput {
             reachability: neighbor.tracker.reachability(),
-            is_doubtful: neighbor.is_doubtful(),
+            is_reachability_uncertain: neighbor.is_reachability_uncertain(),
             weight: neighbor.plan.weight,
         }))
     }
@@ -162,13 +162,13 @@ impl Neighbors {
     /// How long after a neighbour's loss the peer would have reported the same loss. With probes this is only a
     /// heartbeat's delay, because the standby reports a missed probe before the active node loses the neighbour; a BFD
     /// session may fail one packet later.
-    pub(crate) fn detection_skew(&self) -> Duration {
+    pub(crate) fn peer_detection_lag(&self) -> Duration {
         let tracked = self.tracked.iter().filter(|it| !it.plan.is_other_router);
         let lost = tracked
             .filter(|neighbor| neighbor.tracker.reachability() == NeighborReachability::Lost);
         let skews = lost.map(|lost| {
-            lost.decisive_bfd()
-                .map_or(lost.tracker.interval() / 4, BfdSession::detection_skew)
+            lost.authoritative_bfd_session()
+                .map_or(lost.tracker.interval() / 4, BfdSession::peer_detection_lag)
         });
         skews.max().unwrap_or_default()
     }
@@ -196,7 +196,7 @@ impl Neighbors {
 
 impl Neighbor {
     fn new(plan: NeighborPlan, interval: Duration, now: Instant) -> Self {
-        let detection_skew = plan.bfd.map_or(Duration::ZERO, |_| BFD_BRING_UP_SKEW);
+        let detection_skew = plan.bfd.map_or(Duration::ZERO, |_| PEER_BFD_STARTUP_LAG);
         let tracker = NeighborTracker::new(interval, detection_skew, now);
         let reported = tracker.reachability();
         Self {
@@ -220,7 +220,7 @@ impl Neighbor {
     }
 
     /// The BFD session if it is Up or has failed, in which case it alone determines the reachability.
-    fn decisive_bfd(&self) -> Option<&BfdSession> {
+    fn authoritative_bfd_session(&self) -> Option<&BfdSession> {
         let bfd = self.bfd.as_ref();
         let decisive = [BfdReachability::Up, BfdReachability::Down];
         bfd.filter(|bfd| decisive.contains(&bfd.reachability()))
@@ -228,9 +228,10 @@ impl Neighbor {
 
     /// Whether a standby must treat the neighbour as possibly unreachable. That includes a BFD session that has not
     /// been Up yet, because its path may not forward at all.
-    fn is_doubtful(&self) -> bool {
-        let is_silent = self.prober.stats().misses > 0 && self.decisive_bfd().is_none();
-        self.tracker.is_doubtful() || is_silent || self.lacks_bfd()
+    fn is_reachability_uncertain(&self) -> bool {
+        let is_silent = self.prober.stats().consecutive_misses > 0
+            && self.authoritative_bfd_session().is_none();
+        self.tracker.is_reachability_uncertain() || is_silent || self.lacks_bfd()
     }
 
     /// The device and detection time, if this is the other VRRP router and its BFD session timed out. A router that
@@ -246,7 +247,7 @@ impl Neighbor {
     }
 
     fn read_replies(&mut self, buffer: &mut [u8], frame: &mut Vec<u8>, now: Instant) {
-        let is_probe_based = self.decisive_bfd().is_none();
+        let is_probe_based = self.authoritative_bfd_session().is_none();
         let Some(sockets) = &mut self.sockets else {
             return;
         };

@@ -8,7 +8,7 @@ use types::{Epoch, Giid, GroupId, MacAddr, Name, NodeId, VlanId, Vrid};
 use vrrp_machine::{
     AdvertInterval, Family, InvalidGroup, InvalidInterval, Priority, ReservedPriority,
 };
-use wire::PairKey;
+use wire::SharedHmacKey;
 use wire::vrrp::ChecksumForm;
 
 use crate::link::HEARTBEAT_TIMEOUT_INTERVALS;
@@ -41,7 +41,7 @@ pub struct GroupPlan {
     /// Time between two heartbeats; `None` chooses it by [`GroupPlan::default_heartbeat_interval`].
     pub heartbeat_interval: Option<Duration>,
     /// The key that signs heartbeats. Both nodes have the same key or none.
-    pub heartbeat_key: PairKey,
+    pub heartbeat_key: SharedHmacKey,
     /// The cluster's name; heartbeats of another cluster or group are ignored.
     pub cluster: String,
     /// The highest epoch that this node has stored from earlier runs.
@@ -130,12 +130,13 @@ impl GroupPlan {
 
     /// The time between two heartbeats.
     pub fn heartbeat_interval(&self) -> Duration {
-        self.stall_interval().min(MAX_HEARTBEAT_INTERVAL)
+        self.heartbeat_interval_for_stalled_peer()
+            .min(MAX_HEARTBEAT_INTERVAL)
     }
 
     /// The interval that replaces the heartbeat interval in the timeout of a stalled peer whose kernel still answers
     /// pings. It does not exceed BFD's, because heartbeats block a takeover until they time out.
-    pub(crate) fn stall_interval(&self) -> Duration {
+    pub(crate) fn heartbeat_interval_for_stalled_peer(&self) -> Duration {
         let chosen = self.heartbeat_interval;
         let chosen =
             chosen.unwrap_or_else(|| Self::default_heartbeat_interval(self.settings.interval));
@@ -174,7 +175,7 @@ pub struct MemberPlan {
     /// Whether the virtual router sends and receives advertisements. Otherwise it follows its group's state.
     pub advertises: bool,
     /// The addresses that get gratuitous ARP or unsolicited NA, on all VLANs of the device, in the order of sending.
-    pub announced: Vec<(VlanId, IpAddr)>,
+    pub announced_addresses: Vec<(VlanId, IpAddr)>,
     /// The longest time between two announcements of the virtual addresses.
     pub max_refresh_interval: Duration,
     /// The virtual addresses on the network-interface on which VRRP runs.
@@ -267,7 +268,7 @@ impl VirtualAddresses {
 
     /// The addresses in advertisement order: for IPv6, a link-local address comes first.
     #[must_use]
-    pub(crate) fn into_advertised(self, vrid: Vrid) -> Self {
+    pub(crate) fn into_advertisement_order(self, vrid: Vrid) -> Self {
         match self {
             Self::V4 { .. } => self,
             Self::V6 { mut addresses } => {

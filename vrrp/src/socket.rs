@@ -36,13 +36,13 @@ pub struct Device {
 
 /// Two packet sockets on one device: one receives the frames that a filter selects, and the other sends any frame.
 #[derive(Debug)]
-pub(crate) struct FramePort {
+pub(crate) struct PacketSocketPair {
     receiver: Socket,
     sender: Socket,
     vlan: VlanId,
 }
 
-impl FramePort {
+impl PacketSocketPair {
     /// Opens a port for VRRP of one address family, and joins its multicast group.
     pub(crate) fn open_vrrp(device: Device, family: Family) -> io::Result<Self> {
         let port = Self::open(device, &Filter::vrrp(family))?;

@@ -63,7 +63,7 @@ pub struct GroupStatus {
     /// [`Handle::simulate_node_failure`](crate::Handle::simulate_node_failure).
     pub is_simulating_failure: bool,
     /// Whether the nodes may run different priorities or members, because a commit has just changed them.
-    pub is_settling: bool,
+    pub is_config_change_recent: bool,
     /// The time by which the hold time after startup has ended and a heartbeat has reported that to the peer.
     pub ready_at: Instant,
     /// The highest known epoch, which is this node's own while it is Active.
@@ -76,7 +76,7 @@ pub struct GroupStatus {
     /// This node's total priority penalty for unreachable tracked neighbours and links that are down.
     pub penalty: u16,
     /// How much later than this node the peer may detect and report the loss of the same tracked neighbour.
-    pub detection_skew: Duration,
+    pub peer_detection_lag: Duration,
     /// Whether a node with a higher priority takes the active role from a working peer.
     pub preempt: bool,
     /// Time between two advertisements.
@@ -92,9 +92,9 @@ pub struct GroupStatus {
     /// The last dual-active incident that this node ended by stepping down.
     pub last_dual_active: Option<DualActive>,
     /// Whether this node stays standby only because of the active node's conflict probes.
-    pub is_held_by_probes: bool,
+    pub is_takeover_blocked_by_probes: bool,
     /// When the last dual-active conflict that this node won ended.
-    pub conflict_over_at: Option<Instant>,
+    pub dual_active_ended_at: Option<Instant>,
     /// The number of state changes of the redundancy group since startup.
     pub transition_count: u64,
     /// The peer's state from its latest heartbeat; `None` after a heartbeat timeout.
@@ -153,9 +153,17 @@ impl GroupStatus {
             (
                 (it.epoch, it.transition_count, it.peer, it.last_handover),
                 (it.priority, it.effective_priority, it.penalty, it.preempt),
-                (it.interval, it.detection_skew),
-                (it.ready_at, it.conflict_over_at, it.is_held_by_probes),
-                (it.is_simulating_failure, it.is_settling, it.is_peer_alive),
+                (it.interval, it.peer_detection_lag),
+                (
+                    it.ready_at,
+                    it.dual_active_ended_at,
+                    it.is_takeover_blocked_by_probes,
+                ),
+                (
+                    it.is_simulating_failure,
+                    it.is_config_change_recent,
+                    it.is_peer_alive,
+                ),
             )
         };
         let member = |it: &MemberStatus| {
@@ -306,7 +314,7 @@ pub struct MemberStatus {
     /// which it counts as present.
     pub foreign_router: Option<(IpAddr, Instant)>,
     /// How often the virtual router became Active.
-    pub became_active: u64,
+    pub became_active_count: u64,
     /// The number of state changes of each kind.
     pub state_changes: Vec<(MemberStateChange, u64)>,
     /// The number of priority 0 advertisements sent.
@@ -376,7 +384,7 @@ pub struct LinkStatus {
     /// The smoothed round-trip time.
     pub rtt: Option<Duration>,
     /// The distribution of all measured round-trip times.
-    pub round_trips: DurationHistogram,
+    pub rtt_histogram: DurationHistogram,
     /// How many microseconds the peer's wall clock was ahead of the local one at its last heartbeat on this link.
     pub clock_ahead_us: Option<i64>,
     /// Heartbeats sent.
@@ -391,7 +399,7 @@ pub struct LinkStatus {
     pub loss_ratio: f64,
     /// The percentage of recent heartbeats lost in short gaps, excluding outages; 0 while too few were lost to be
     /// significant.
-    pub scattered_loss_percent: u8,
+    pub sporadic_loss_percent: u8,
     /// The number of datagrams rejected as unauthenticated, from another node, or replayed.
     pub rejected_datagrams: u64,
 }

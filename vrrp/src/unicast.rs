@@ -11,25 +11,25 @@ use std::time::Duration;
 use types::{Instant, MacAddr, Prober};
 use wire::presence;
 
-use crate::socket::FramePort;
+use crate::socket::PacketSocketPair;
 
 /// The time between two address resolution requests to a peer, which is also the reply timeout.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A unicast peer's address, and the socket that receives its ARP replies or neighbour advertisements.
 #[derive(Clone, Debug)]
-pub(crate) struct PeerPort {
+pub(crate) struct PeerReplySocket {
     pub(crate) address: IpAddr,
     /// The socket for the peer's replies; `None` while the device is missing or the socket cannot be opened.
-    pub(crate) reply_socket: Option<Arc<FramePort>>,
+    pub(crate) reply_socket: Option<Arc<PacketSocketPair>>,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct UnicastPeers(Vec<(PeerPort, PeerResolution)>);
+pub(crate) struct UnicastPeers(Vec<(PeerReplySocket, PeerResolution)>);
 
 impl UnicastPeers {
     /// Replaces the peers with `ports`, keeping the resolved MAC addresses of those that remain.
-    pub(crate) fn set_peers(&mut self, ports: Vec<PeerPort>) {
+    pub(crate) fn set_peers(&mut self, ports: Vec<PeerReplySocket>) {
         let before = std::mem::take(&mut self.0);
         self.0.extend(ports.into_iter().map(|port| {
             let known = before
@@ -113,7 +113,8 @@ impl PeerResolution {
 
     /// The peer's MAC address, unless a request has gone unanswered and another machine may have its address.
     fn confirmed_mac(&self) -> Option<MacAddr> {
-        self.mac.filter(|_| self.prober.stats().misses == 0)
+        self.mac
+            .filter(|_| self.prober.stats().consecutive_misses == 0)
     }
 
     fn destination_macs(&self) -> impl Iterator<Item = MacAddr> {

@@ -61,7 +61,7 @@ fn reported_changes(actions: &[Action]) -> Vec<StateChange> {
 }
 
 /// A session brought to `state` by the shortest sequence of events.
-fn session_in(state: State) -> Session {
+fn session_in_state(state: State) -> Session {
     let mut session = Session::new(session_config(LOCAL_DISCRIMINATOR), at_ms(0));
     let remote_states: &[State] = match state {
         State::AdminDown | State::Down => &[],
@@ -106,7 +106,7 @@ fn section_6_8_6_transitions_match_for_every_local_and_remote_state() {
         (Up, Up, Up, Diagnostic::None),
     ];
     for (ours, of_theirs, next, diagnostic) in table {
-        let mut session = session_in(ours);
+        let mut session = session_in_state(ours);
         let actions = session.handle(Event::Received(remote_packet(of_theirs)), at_ms(1));
         let status = session.status();
         assert_eq!(
@@ -122,7 +122,7 @@ fn section_6_8_6_transitions_match_for_every_local_and_remote_state() {
 
 #[test]
 fn section_6_8_6_packet_with_a_wrong_discriminator_is_discarded() {
-    let mut session = session_in(State::Up);
+    let mut session = session_in_state(State::Up);
     let foreign = ControlPacket {
         your_discriminator: NonZeroU32::new(LOCAL_DISCRIMINATOR + 1),
         ..remote_packet(State::Down)
@@ -185,7 +185,7 @@ fn multihop_session_ignores_down_without_the_local_discriminator() {
 #[test]
 fn section_6_8_4_detection_time_is_remote_multiplier_times_slower_interval() {
     for (their_tx, mult, expected) in [(50, 3, 150), (300, 4, 1_200), (10, 3, 150)] {
-        let mut session = session_in(State::Up);
+        let mut session = session_in_state(State::Up);
         let packet = ControlPacket {
             desired_min_tx: Duration::from_millis(their_tx),
             detect_mult: mult,
@@ -226,7 +226,7 @@ fn section_6_8_3_session_that_is_not_up_sends_once_a_second() {
 
 #[test]
 fn section_6_5_interval_change_sets_poll_until_final_is_received() {
-    let mut session = session_in(State::Up);
+    let mut session = session_in_state(State::Up);
     let due = session.next_deadline().unwrap();
     let polled = sent_packets(&session.handle(Event::Tick, due))[0];
     assert!(polled.poll && !polled.answers_poll);
@@ -243,7 +243,7 @@ fn section_6_5_interval_change_sets_poll_until_final_is_received() {
 #[test]
 fn section_6_8_6_poll_gets_exactly_one_immediate_final() {
     for state in [State::Down, State::Init, State::Up] {
-        let mut session = session_in(state);
+        let mut session = session_in_state(state);
         let asks = ControlPacket {
             poll: true,
             ..remote_packet(State::Init)
@@ -257,7 +257,7 @@ fn section_6_8_6_poll_gets_exactly_one_immediate_final() {
 
 #[test]
 fn section_6_8_7_remote_min_rx_sets_the_tx_interval_and_zero_stops_sending() {
-    let mut session = session_in(State::Up);
+    let mut session = session_in_state(State::Up);
     let tx_interval = |session: &mut Session, required_min_rx| {
         let packet = ControlPacket {
             required_min_rx,
@@ -281,7 +281,7 @@ fn section_6_8_7_remote_min_rx_sets_the_tx_interval_and_zero_stops_sending() {
 
 #[test]
 fn section_6_6_remote_demand_mode_stops_periodic_packets() {
-    let mut session = session_in(State::Up);
+    let mut session = session_in_state(State::Up);
     let demands = ControlPacket {
         demand: true,
         answers_poll: true,
@@ -293,7 +293,7 @@ fn section_6_6_remote_demand_mode_stops_periodic_packets() {
 
 #[test]
 fn section_6_8_16_admin_down_is_signalled_and_ignores_received_packets() {
-    let mut session = session_in(State::Up);
+    let mut session = session_in_state(State::Up);
     let actions = session.handle(Event::Disable, at_ms(10));
     let packet = sent_packets(&actions)[0];
     assert_eq!(packet.state, State::AdminDown);
@@ -306,7 +306,7 @@ fn section_6_8_16_admin_down_is_signalled_and_ignores_received_packets() {
 /// Checks the loss estimate for gaps between packets, which RFC 5880 §6.8.7 allows to be 75 to 100% of the interval.
 #[test]
 fn missed_packets_are_estimated_from_the_gap_between_packets() {
-    let (mut session, mut now) = (session_in(State::Up), 0);
+    let (mut session, mut now) = (session_in_state(State::Up), 0);
     session.handle(Event::Received(remote_packet(State::Up)), at_ms(now));
     for (silence, missed) in [
         (0, 0),

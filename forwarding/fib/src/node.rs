@@ -38,7 +38,7 @@ impl Node {
         let mut best = (self, 1, 0);
         let mut node = self;
         for (byte, above) in address.iter().zip((0..).step_by(8)) {
-            if let Some(bits) = node.longest_covering_bits(*byte) {
+            if let Some(bits) = node.longest_covering_prefix_len(*byte) {
                 best = (node, route_slot(*byte, bits), above + bits);
             }
             match node.children.get(usize::from(*byte)) {
@@ -53,13 +53,13 @@ impl Node {
     /// The length in bits of this node's longest route that covers `byte`. All eight lengths are tested without
     /// branching, to avoid mispredictions.
     #[inline]
-    fn longest_covering_bits(&self, byte: u8) -> Option<u32> {
+    fn longest_covering_prefix_len(&self, byte: u8) -> Option<u32> {
         if self.routes.is_empty() {
             return None;
         }
         let mut lengths = 0;
         for bits in 1..9 {
-            lengths |= u32::from(self.routes.has(route_slot(byte, bits))) << bits;
+            lengths |= u32::from(self.routes.is_occupied(route_slot(byte, bits))) << bits;
         }
         lengths.checked_ilog2()
     }
@@ -83,7 +83,7 @@ impl Node {
             };
         };
         let step = usize::from(*step);
-        if !self.children.has(step) {
+        if !self.children.is_occupied(step) {
             self.children.insert(step, Arc::default());
         }
         if let Some(below) = self.children.get_mut(step).map(Arc::make_mut) {

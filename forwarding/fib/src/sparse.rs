@@ -33,7 +33,7 @@ impl<T, const WORDS: usize> SparseArray<T, WORDS> {
     }
 
     #[inline]
-    pub(crate) fn has(&self, position: usize) -> bool {
+    pub(crate) fn is_occupied(&self, position: usize) -> bool {
         let word = self.occupied.get(position / 64);
         word.is_some_and(|word| word >> (position % 64) & 1 == 1)
     }
@@ -47,14 +47,16 @@ impl<T, const WORDS: usize> SparseArray<T, WORDS> {
 
     #[inline]
     pub(crate) fn get(&self, position: usize) -> Option<&T> {
-        if !self.has(position) {
+        if !self.is_occupied(position) {
             return None;
         }
         self.items.get(self.dense_index(position)?)
     }
 
     pub(crate) fn get_mut(&mut self, position: usize) -> Option<&mut T> {
-        let rank = self.dense_index(position).filter(|_| self.has(position))?;
+        let rank = self
+            .dense_index(position)
+            .filter(|_| self.is_occupied(position))?;
         self.items.get_mut(rank)
     }
 
@@ -72,14 +74,17 @@ impl<T, const WORDS: usize> SparseArray<T, WORDS> {
     }
 
     pub(crate) fn remove(&mut self, position: usize) {
-        if let Some(rank) = self.dense_index(position).filter(|_| self.has(position)) {
+        if let Some(rank) = self
+            .dense_index(position)
+            .filter(|_| self.is_occupied(position))
+        {
             self.items.remove(rank);
             self.toggle_occupied(position);
         }
     }
 
     fn toggle_occupied(&mut self, position: usize) {
-        let change = if self.has(position) { -1 } else { 1 };
+        let change = if self.is_occupied(position) { -1 } else { 1 };
         if let Some(word) = self.occupied.get_mut(position / 64) {
             *word ^= 1 << (position % 64);
         }

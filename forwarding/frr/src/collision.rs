@@ -17,11 +17,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Decides whose incoming BGP connections to refuse during a graceful restart, to prevent collisions.
 #[derive(Debug, Default)]
-pub struct CollisionGuard {
+pub struct BgpCollisionGuard {
     unconnected_since: BTreeMap<IpAddr, Instant>,
 }
 
-impl CollisionGuard {
+impl BgpCollisionGuard {
     /// Returns the BGP neighbours among `restarting` whose incoming connections must be refused at `now`.
     pub fn neighbors_to_refuse(
         &mut self,
@@ -52,7 +52,10 @@ mod tests {
 
     #[test]
     fn bgp_neighbour_may_connect_after_failed_outgoing_attempts_or_end_of_rib() {
-        let (mut guard, neighbor) = (CollisionGuard::default(), IpAddr::from([203, 0, 113, 10]));
+        let (mut guard, neighbor) = (
+            BgpCollisionGuard::default(),
+            IpAddr::from([203, 0, 113, 10]),
+        );
         assert_eq!(
             guard
                 .neighbors_to_refuse([neighbor].into_iter(), &[], Instant::START)

@@ -11,7 +11,7 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use types::Protocol;
 use wire::ospf::{Authentication, GraceLsa, InterfaceId, split_trailer};
 
-use crate::plan::{RestartLink, frr_device_name, ifindex};
+use crate::plan::{GracefulRestartLink, frr_device_name, ifindex};
 
 const ALL_SPF_ROUTERS: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 5);
 const ALL_SPF_ROUTERS_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 5);
@@ -25,14 +25,14 @@ const MAX_REPLIES: usize = 256;
 
 /// Sends OSPF Grace-LSAs through a raw socket on one interface of FRR's namespace.
 pub(crate) struct GraceLsaSender {
-    link: RestartLink,
+    link: GracefulRestartLink,
     socket: Socket,
     multicast_group: IpAddr,
 }
 
 impl GraceLsaSender {
     /// Opens a raw OSPF socket on `link`, and joins the `AllSPFRouters` group. Must run in FRR's namespace.
-    pub(crate) fn open(link: RestartLink) -> io::Result<Self> {
+    pub(crate) fn open(link: GracefulRestartLink) -> io::Result<Self> {
         let (source, giid) = (SocketAddr::new(link.source, 0), link.interface.giid);
         let protocol = i32::from(Protocol::OSPF.0).into();
         let socket = Socket::new(Domain::for_address(source), Type::RAW, Some(protocol))?;
@@ -97,7 +97,8 @@ impl GraceLsaSender {
                 let mut packet = lsa.encode_update(Authentication::None);
                 let (src, dst) = (self.link.source, self.multicast_group);
                 if dst.is_ipv6()
-                    && let Some(sum) = wire::checksum::transport(src, dst, Protocol::OSPF, &packet)
+                    && let Some(sum) =
+                        wire::checksum::transport_checksum(src, dst, Protocol::OSPF, &packet)
                 {
                     packet.splice(12..14, sum.to_be_bytes());
                 }

@@ -30,11 +30,11 @@ mod stack;
 mod vty;
 
 pub use clear::{BgpResetMode, ClearError, clear_bgp};
-pub use collision::CollisionGuard;
+pub use collision::BgpCollisionGuard;
 pub use daemon::Daemon;
 pub use installation::{Installation, MissingComponent, Version};
 pub use namespace::NAMESPACE_THREAD_NAME;
-pub use observation::{BgpSession, Observation, OspfAdjacency};
+pub use observation::{BgpSession, OspfAdjacency, ProtocolSnapshot};
 pub use pim::pim_state;
 pub use plan::{Plan, PlanInputs, PuntInterface};
 pub use punt_interfaces::VethPair;

@@ -22,14 +22,14 @@ const SHUTDOWN_STATE: &str = "Shutdown";
 
 /// The BGP sessions and OSPF adjacencies found by one poll of all FRR daemons.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Observation {
+pub struct ProtocolSnapshot {
     /// The BGP sessions.
     pub sessions: Vec<BgpSession>,
     /// The OSPF adjacencies, for IPv4 and IPv6.
     pub adjacencies: Vec<OspfAdjacency>,
     /// A description of each expected session or adjacency that is missing, with its protocol.
     pub missing_neighbors: Vec<(Origin, String)>,
-    pub(crate) responsive: Vec<Daemon>,
+    pub(crate) responsive_daemons: Vec<Daemon>,
 }
 
 /// The state of the session with one BGP neighbour.
@@ -83,7 +83,7 @@ impl BgpSession {
     }
 }
 
-impl Observation {
+impl ProtocolSnapshot {
     /// Polls the daemons of `plan`. Also returns the progress of each protocol in `converging`.
     pub(crate) async fn poll_daemons(
         home: &Path,
@@ -93,7 +93,8 @@ impl Observation {
         let (mut seen, mut awaited) = (Self::default(), Vec::new());
         for daemon in plan.daemons() {
             let pending = seen.poll_daemon(home, plan, daemon).await;
-            seen.responsive.extend(pending.is_ok().then_some(daemon));
+            seen.responsive_daemons
+                .extend(pending.is_ok().then_some(daemon));
             // Unicast convergence does not wait for pimd.
             if daemon == Daemon::Pim {
                 continue;
@@ -107,7 +108,7 @@ impl Observation {
             let relevant = awaited.iter().filter(|(of, _)| applies(*of));
             let mut waiting_for: Vec<_> = relevant.map(|(_, it)| it.clone()).collect();
             if origin == Origin::Ospf && waiting_for.is_empty() {
-                waiting_for = unfinished_restarts(home, plan).await;
+                waiting_for = unfinished_ospf_restarts(home, plan).await;
             }
             let value = if waiting_for.is_empty() {
                 let counted = installed_route_count(home, origin).await;
@@ -234,9 +235,9 @@ fn parse_adjacencies(version: OspfVersion, reply: &Value) -> Vec<OspfAdjacency> 
 
 /// Lists the OSPF graceful restarts still in progress. A restarting daemon installs no routes until all its former
 /// neighbours are back, and then flushes its Grace-LSAs.
-async fn unfinished_restarts(home: &Path, plan: &Plan) -> Vec<String> {
+async fn unfinished_ospf_restarts(home: &Path, plan: &Plan) -> Vec<String> {
     let mut awaited = Vec::new();
-    for (&daemon, links) in &plan.restart_links {
+    for (&daemon, links) in &plan.graceful_restart_links {
         let command = if daemon == Daemon::Ospf {
             "ip ospf database opaque-link self-originate"
         } else {

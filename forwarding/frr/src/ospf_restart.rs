@@ -18,7 +18,7 @@ use types::{Giid, Instant};
 use crate::daemon::Daemon;
 use crate::grace_lsa::GraceLsaSender;
 use crate::namespace::{SOCKET_DIR, STATE_DIR};
-use crate::plan::RestartLink;
+use crate::plan::GracefulRestartLink;
 
 /// An interface, and the address that OSPF uses on it.
 type LinkAddress = (Giid, IpAddr);
@@ -38,7 +38,7 @@ impl GracefulRestart {
     /// Starts sending Grace-LSAs on `links`, in background tasks.
     pub(crate) async fn announce(
         namespace: &Namespace,
-        links: &[RestartLink],
+        links: &[GracefulRestartLink],
         clock: Clock,
     ) -> Self {
         let mut restart = Self {

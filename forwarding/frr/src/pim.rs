@@ -24,11 +24,11 @@ pub async fn pim_state(home: &Path) -> Option<PimState> {
 }
 
 fn parse_pim_state(routes: &Value, neighbors: &Value) -> PimState {
-    let routes = two_level_entries(routes).filter_map(parse_pim_route);
+    let routes = nested_json_members(routes).filter_map(parse_pim_route);
     let mut routes: Vec<_> = routes.collect();
     // At the limit, routes without receivers are left out first.
     routes.sort_by_key(|(_, it)| it.egress.is_empty());
-    let neighbors = two_level_entries(neighbors)
+    let neighbors = nested_json_members(neighbors)
         .filter_map(|(device, address, _)| Some((giid_of_device(device)?, address.parse().ok()?)));
     PimState {
         routes: routes.into_iter().take(MAX_ROUTES).collect(),
@@ -54,7 +54,7 @@ fn parse_pim_route((group, source, entry): (&str, &str, &Value)) -> Option<(Chan
     Some((Channel { group, source }, route))
 }
 
-fn two_level_entries(object: &Value) -> impl Iterator<Item = (&str, &str, &Value)> {
+fn nested_json_members(object: &Value) -> impl Iterator<Item = (&str, &str, &Value)> {
     json_members(object).flat_map(|(outer, it)| {
         json_members(it).map(move |(inner, value)| (&**outer, &**inner, value))
     })

@@ -16,7 +16,7 @@ use types::{Giid, Name};
 
 use crate::daemon::Daemon;
 use crate::installation::Version;
-pub(crate) use ospf::RestartLink;
+pub(crate) use ospf::GracefulRestartLink;
 pub(crate) use stanza::{Stanza, minimal_update_commands, render_commands, update_commands};
 
 /// The veth that represents a network-interface in FRR's namespace.
@@ -56,7 +56,7 @@ pub struct Plan {
     /// The interfaces on which each version of OSPF forms adjacencies, with their names.
     pub(crate) expected_adjacencies: BTreeMap<(OspfVersion, Giid), String>,
     /// For each OSPF daemon, the links on which it restarts gracefully.
-    pub(crate) restart_links: BTreeMap<Daemon, Vec<RestartLink>>,
+    pub(crate) graceful_restart_links: BTreeMap<Daemon, Vec<GracefulRestartLink>>,
     pub(crate) loopbacks: BTreeSet<IpAddr>,
 }
 
@@ -72,17 +72,17 @@ impl Plan {
         if let Some(config) = &protocols.pim {
             configs.insert(Daemon::Pim, pim::pimd_config(inputs, config));
         }
-        let mut restart_links = BTreeMap::new();
+        let mut graceful_restart_links = BTreeMap::new();
         for config in &protocols.ospf {
             let daemon = Daemon::for_ospf(config.version);
             configs.insert(daemon, ospf::ospf_config(inputs, config));
-            restart_links.insert(daemon, ospf::restart_links(inputs, config));
+            graceful_restart_links.insert(daemon, ospf::graceful_restart_links(inputs, config));
         }
         let named = |(version, giid)| ((version, giid), inputs.interface_name(giid));
         Self {
             configs,
             expected_adjacencies: inputs.active_ospf_interfaces().map(named).collect(),
-            restart_links,
+            graceful_restart_links,
             loopbacks: protocols.loopbacks.iter().copied().collect(),
         }
     }
@@ -191,7 +191,7 @@ fn static_route_command(route: &StaticRoute) -> String {
     format!("{ip} route {prefix} {target}")
 }
 
-const fn source_name(source: RouteSource, is_v6: bool) -> &'static str {
+const fn route_source_keyword(source: RouteSource, is_v6: bool) -> &'static str {
     match source {
         RouteSource::Connected => "connected",
         RouteSource::Static => "static",

@@ -17,7 +17,7 @@ use types::{Giid, Instant};
 use crate::daemon::{self, Daemon, SUPERVISION_POLICY};
 use crate::fpm::{FpmEvent, FpmServer};
 use crate::namespace::{self, DaemonUser};
-use crate::observation::Observation;
+use crate::observation::ProtocolSnapshot;
 use crate::ospf_restart::GracefulRestart;
 use crate::plan::{
     Plan, PuntInterface, Stanza, minimal_update_commands, render_commands, update_commands,
@@ -47,7 +47,7 @@ pub struct DesiredState {
     /// The interfaces whose link is down.
     pub links_down: BTreeSet<Giid>,
     /// The protocols whose convergence progress should be reported.
-    pub converging: Vec<Origin>,
+    pub converging_protocols: Vec<Origin>,
 }
 
 /// The observed state of FRR's daemons and neighbours.
@@ -56,7 +56,7 @@ pub struct Status {
     /// The process state of each configured FRR daemon.
     pub daemons: BTreeMap<Daemon, DaemonState>,
     /// The BGP sessions and OSPF adjacencies found by the last poll of the daemons.
-    pub observation: Observation,
+    pub observation: ProtocolSnapshot,
     /// The interfaces and addresses on which OSPF is restarting gracefully.
     pub restarting_ospf_links: BTreeSet<(Giid, IpAddr)>,
 }
@@ -76,9 +76,9 @@ pub struct FrrStack {
     ospf_restarts: BTreeMap<Daemon, GracefulRestart>,
     links_down: BTreeSet<Giid>,
     /// The running poll of the daemons, if any. A daemon's exit cancels it, as its result would be outdated.
-    poll_task: JoinSet<(Observation, Vec<(Origin, ConvergenceProgress)>)>,
+    poll_task: JoinSet<(ProtocolSnapshot, Vec<(Origin, ConvergenceProgress)>)>,
     next_poll_at: Instant,
-    observation: Observation,
+    observation: ProtocolSnapshot,
     events: Vec<Event>,
 }
 
@@ -105,7 +105,7 @@ impl FrrStack {
             links_down: BTreeSet::new(),
             poll_task: JoinSet::new(),
             next_poll_at: Instant::START,
-            observation: Observation::default(),
+            observation: ProtocolSnapshot::default(),
             events: Vec::new(),
         })
     }
@@ -193,7 +193,7 @@ impl FrrStack {
 
     fn on_poll_result(
         &mut self,
-        observation: Observation,
+        observation: ProtocolSnapshot,
         progress: Vec<(Origin, ConvergenceProgress)>,
     ) {
         if self.reap_exited() {
@@ -202,10 +202,11 @@ impl FrrStack {
         let now = self.clock.now();
         for (&daemon, supervisor) in &mut self.daemons {
             let state = supervisor.state();
-            if observation.responsive.contains(&daemon) {
+            if observation.responsive_daemons.contains(&daemon) {
                 supervisor.record_response();
             } else if state.running.is_some() && now - state.last_response_at > HANG_TIMEOUT {
-                supervisor.fail(format!("has not answered for {HANG_TIMEOUT:?}"));
+                supervisor
+                    .kill_and_schedule_restart(format!("has not answered for {HANG_TIMEOUT:?}"));
                 return self.kill_with_dependents(daemon);
             }
         }
@@ -270,7 +271,7 @@ impl FrrStack {
         }
         let now = self.clock.now();
         if self.poll_task.is_empty() && now >= self.next_poll_at {
-            let interval = if desired.converging.is_empty() {
+            let interval = if desired.converging_protocols.is_empty() {
                 STABLE_POLL_INTERVAL
             } else {
                 CONVERGING_POLL_INTERVAL
@@ -278,7 +279,8 @@ impl FrrStack {
             self.next_poll_at = now + interval;
             let home = self.socket_dir.clone();
             self.poll_task.spawn(async move {
-                Observation::poll_daemons(&home, &desired.plan, &desired.converging).await
+                ProtocolSnapshot::poll_daemons(&home, &desired.plan, &desired.converging_protocols)
+                    .await
             });
         }
     }
@@ -290,7 +292,7 @@ impl FrrStack {
             return;
         }
         let previous = self.ospf_restarts.get(&daemon);
-        if let Some(links) = plan.restart_links.get(&daemon)
+        if let Some(links) = plan.graceful_restart_links.get(&daemon)
             && previous.is_none_or(GracefulRestart::is_used)
         {
             let restart = GracefulRestart::announce(&self.namespace, links, self.clock).await;

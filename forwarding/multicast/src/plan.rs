@@ -42,7 +42,7 @@ pub struct LinkPlan {
     /// Whether this is the proxy's upstream interface, where the router sends reports instead of queries.
     pub is_upstream: bool,
     /// Whether the router uses IGMP version 2 or MLD version 1.
-    pub is_legacy: bool,
+    pub uses_older_version: bool,
     /// The time between general queries.
     pub query_interval: Duration,
     /// The source MAC and IP address of the active node's IGMP or MLD messages.
@@ -162,7 +162,7 @@ impl Plan {
     ) -> Result<(), DropReason> {
         let tenant = self.interface_tenants.get(&interface);
         let ingress = PolicyIngress { interface, tenant };
-        let is_admitted = access.admits(self.policy.tenant(&ingress, host), host);
+        let is_admitted = access.allows_sender(self.policy.tenant(&ingress, host), host);
         is_admitted.then_some(()).ok_or(DropReason::AccessDenied)
     }
 }

@@ -160,7 +160,7 @@ impl Querier {
     }
 
     pub(crate) fn take_due_queries(&mut self, plan: &LinkPlan, now: Instant) -> Vec<Vec<u8>> {
-        let interval = (!plan.is_legacy).then_some(plan.query_interval);
+        let interval = (!plan.uses_older_version).then_some(plan.query_interval);
         let (sender, mut frames) = (plan.active_sender, Vec::new());
         if self.other.is_none() && now >= self.next_query {
             self.next_query = now + plan.query_interval / if self.is_starting { 4 } else { 1 };

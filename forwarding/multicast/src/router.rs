@@ -235,7 +235,13 @@ impl Router {
         let queriers = self.queriers.iter();
         let queriers = queriers.map(|(link, it)| it.next_deadline(self.is_active(*link)));
         let can_report = |link: &Link| {
-            self.is_active(*link) && self.plan.links.get(link).and_then(on_link_sender).is_some()
+            self.is_active(*link)
+                && self
+                    .plan
+                    .links
+                    .get(link)
+                    .and_then(report_source_for_pimd)
+                    .is_some()
         };
         let to_pimd = self.pimd_reporters.iter().filter(|it| can_report(it.0));
         let upstreams = self.upstreams.values().map(|(_, it)| it);
@@ -265,7 +271,7 @@ impl Router {
                 outputs.extend(frames.into_iter().map(|it| Output::Send(link.0, it)));
             }
             if let Some(reporter) = self.pimd_reporters.get_mut(link)
-                && let Some(sender) = on_link_sender(settings)
+                && let Some(sender) = report_source_for_pimd(settings)
             {
                 let frames = reporter.take_due_reports(sender, false, now);
                 outputs.extend(frames.into_iter().map(|it| Output::ToPimd(link.0, it)));
@@ -278,7 +284,7 @@ impl Router {
             } else {
                 settings.standby_sender
             };
-            let frames = reporter.take_due_reports(sender, settings.is_legacy, now);
+            let frames = reporter.take_due_reports(sender, settings.uses_older_version, now);
             outputs.extend(frames.into_iter().map(|it| Output::Send(link.0, it)));
             !reporter.is_idle() || self.plan.upstream(link.1) == Some(link.0)
         });
@@ -345,13 +351,13 @@ impl Router {
     }
 
     /// The state of the running pimd, and the stale state retained from before its restart.
-    pub const fn pim_states(&self) -> (&PimState, &PimState) {
+    pub const fn fresh_and_stale_pim_state(&self) -> (&PimState, &PimState) {
         (&self.pim.fresh, &self.pim.stale)
     }
 }
 
 /// Picks a source address for membership reports to pimd, which accepts them only from other on-link hosts.
-fn on_link_sender(settings: &LinkPlan) -> Option<MessageBuilder> {
+fn report_source_for_pimd(settings: &LinkPlan) -> Option<MessageBuilder> {
     let is_own = |ip: &IpAddr| settings.subnets.iter().any(|it| it.addr() == *ip);
     let ip = settings.subnets.first()?.hosts().find(|it| !is_own(it))?;
     Some(MessageBuilder {

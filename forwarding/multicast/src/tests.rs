@@ -30,7 +30,7 @@ fn proxy_plan() -> Plan {
     };
     let link = |is_upstream| LinkPlan {
         is_upstream,
-        is_legacy: false,
+        uses_older_version: false,
         query_interval: Duration::from_secs(125),
         active_sender: sender,
         standby_sender: sender,
@@ -138,7 +138,7 @@ impl TestRouter {
         (queries, kinds)
     }
 
-    fn forwards_after(&mut self, seconds: u32) -> bool {
+    fn is_forwarding_after_seconds(&mut self, seconds: u32) -> bool {
         self.run_for_seconds(seconds);
         self.router
             .table()
@@ -169,8 +169,8 @@ fn membership_expires_without_reports_and_ignores_a_leave_from_a_denied_host() {
         node.receive_report(DENIED_HOST, ToInclude, &[]),
         Err(DropReason::AccessDenied)
     );
-    assert!(node.forwards_after(259));
-    assert!(!node.forwards_after(2));
+    assert!(node.is_forwarding_after_seconds(259));
+    assert!(!node.is_forwarding_after_seconds(2));
 }
 
 #[test]
@@ -254,17 +254,17 @@ fn pim_routes_are_held_until_they_are_confirmed_or_time_out() {
         let mut node = TestRouter::new(pim_plan(), false);
         node.router
             .install_snapshot(active.router.snapshot(active.now), node.now);
-        assert!(node.forwards_after(60));
+        assert!(node.is_forwarding_after_seconds(60));
         node.router.set_roles(|_| true, true, node.now);
         node.router
             .observe_pimd(Some((2, PimState::default())), node.now);
-        assert!(node.forwards_after(29));
+        assert!(node.is_forwarding_after_seconds(29));
         assert_eq!(node.router.pim_status(), "converging");
         if is_confirmed {
             node.router
                 .observe_pimd(Some((2, pim_state_with_neighbor(10))), node.now);
         }
-        assert_eq!(node.forwards_after(2), is_confirmed);
+        assert_eq!(node.is_forwarding_after_seconds(2), is_confirmed);
         assert_eq!(node.router.pim_status(), "converged");
     }
 }
@@ -278,9 +278,9 @@ fn a_pim_route_needs_a_permitted_neighbor_or_host() {
         node.receive_report(10, ToExclude, &[]),
         Err(DropReason::Multicast)
     );
-    assert!(!node.forwards_after(1));
+    assert!(!node.is_forwarding_after_seconds(1));
     node.receive_report(10, Allow, &[SOURCE]).unwrap();
-    assert!(node.forwards_after(1));
+    assert!(node.is_forwarding_after_seconds(1));
     node.router
         .observe_pimd(Some((2, PimState::default())), node.now);
     assert_eq!(
@@ -288,5 +288,5 @@ fn a_pim_route_needs_a_permitted_neighbor_or_host() {
         [Allow; 2],
         "a new pimd gets the joins again"
     );
-    assert!(node.forwards_after(1));
+    assert!(node.is_forwarding_after_seconds(1));
 }

@@ -11,7 +11,7 @@ use types::{Endpoint, FlowKey, Protocol};
 
 use crate::port_block::PortBlock;
 use crate::port_space::PortSpaceKind;
-use crate::shared_ports::SharedFlows;
+use crate::shared_ports::SharedPortFlows;
 
 /// Maps outside NAT endpoints to inside ones. Any thread can read it without a lock.
 #[derive(Debug, Default)]
@@ -34,7 +34,7 @@ impl Directory {
 
     /// The inside endpoint mapped to `outside`. A mapping stays visible for a while after its last session has ended.
     #[inline]
-    pub fn inside_of(&self, protocol: Protocol, outside: Endpoint) -> Option<Endpoint> {
+    pub fn inside_endpoint(&self, protocol: Protocol, outside: Endpoint) -> Option<Endpoint> {
         let kind = PortSpaceKind::of(protocol)?;
         let (block, offset) = PortBlock::containing(outside.port)?;
         self.find(outside.ip)?.cell(kind, block, offset)?.read()
@@ -43,16 +43,17 @@ impl Directory {
     /// The inside endpoint for a packet that arrives from outside with the key `reply`.
     #[inline]
     #[must_use]
-    pub fn inside_of_reply(&self, reply: &FlowKey) -> Option<Endpoint> {
-        let shared = self.find(reply.dst.ip)?.shared_flows.inside_of(reply);
-        shared.or_else(|| self.inside_of(reply.protocol, reply.dst))
+    pub fn inside_endpoint_of_reply(&self, reply: &FlowKey) -> Option<Endpoint> {
+        let shared = self.find(reply.dst.ip)?.shared_flows.inside_endpoint(reply);
+        shared.or_else(|| self.inside_endpoint(reply.protocol, reply.dst))
     }
 
     /// Whether any inside endpoint is mapped to `outside`.
     #[must_use]
     pub fn is_mapped(&self, protocol: Protocol, outside: Endpoint) -> bool {
         let is_shared = |it: &AddressDirectory| it.shared_flows.uses_port(protocol, outside.port);
-        self.inside_of(protocol, outside).is_some() || self.find(outside.ip).is_some_and(is_shared)
+        self.inside_endpoint(protocol, outside).is_some()
+            || self.find(outside.ip).is_some_and(is_shared)
     }
 
     fn find(&self, address: IpAddr) -> Option<&AddressDirectory> {
@@ -67,7 +68,7 @@ type BlockCells = OnceLock<Box<[EndpointCell]>>;
 #[derive(Debug)]
 pub(crate) struct AddressDirectory {
     blocks: Box<[BlockCells]>,
-    pub(crate) shared_flows: SharedFlows,
+    pub(crate) shared_flows: SharedPortFlows,
 }
 
 impl AddressDirectory {
@@ -75,7 +76,7 @@ impl AddressDirectory {
         let blocks = PortSpaceKind::COUNT * PortBlock::COUNT as usize;
         Self {
             blocks: (0..blocks).map(|_| OnceLock::new()).collect(),
-            shared_flows: SharedFlows::new(hasher),
+            shared_flows: SharedPortFlows::new(hasher),
         }
     }
 
@@ -156,7 +157,7 @@ impl EndpointCell {
     fn read(&self) -> Option<Endpoint> {
         let head = self.head.load(Ordering::Acquire);
         match head >> KIND_SHIFT {
-            KIND_V4 => Some(Endpoint::new(head_ipv4(head).into(), head_port(head))),
+            KIND_V4 => Some(Endpoint::new(unpack_ipv4(head).into(), unpack_port(head))),
             KIND_V6 | KIND_WRITING => self.read_v6(),
             _ => None,
         }
@@ -173,7 +174,7 @@ impl EndpointCell {
             fence(Ordering::Acquire);
             if head >> KIND_SHIFT == KIND_V6 && self.head.load(Ordering::Relaxed) == head {
                 let ip = Ipv6Addr::from_bits(u128::from(high) << 64 | u128::from(low));
-                return Some(Endpoint::new(ip.into(), head_port(head)));
+                return Some(Endpoint::new(ip.into(), unpack_port(head)));
             }
             if head >> KIND_SHIFT == KIND_EMPTY {
                 return None;
@@ -185,12 +186,12 @@ impl EndpointCell {
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "the lower half")]
-const fn head_ipv4(head: u64) -> Ipv4Addr {
+const fn unpack_ipv4(head: u64) -> Ipv4Addr {
     Ipv4Addr::from_bits(head as u32)
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "the port's 16 bits")]
-const fn head_port(head: u64) -> u16 {
+const fn unpack_port(head: u64) -> u16 {
     (head >> 32) as u16
 }
 

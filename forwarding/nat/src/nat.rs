@@ -97,7 +97,7 @@ impl Nat {
             if self.addresses.iter().all(|known| known.ip != *ip) {
                 let address = ExternalAddress::new(*ip, &mut self.random);
                 self.addresses.push(address);
-                self.check_low_water(*ip);
+                self.update_port_shortage(*ip);
             }
         }
         let all = self.addresses.iter();
@@ -111,7 +111,7 @@ impl Nat {
             found.port_spaces.iter_mut().for_each(|it| it.grant(block));
             found.is_shortage_reported = false;
             self.shortage_queue.retain(|low| *low != address);
-            self.check_low_water(address);
+            self.update_port_shortage(address);
         }
     }
 
@@ -125,7 +125,7 @@ impl Nat {
     pub fn revoke_block(&mut self, address: IpAddr, block: PortBlock) {
         if let Some(found) = find_address(&mut self.addresses, address) {
             found.port_spaces.iter_mut().for_each(|it| it.revoke(block));
-            self.check_low_water(address);
+            self.update_port_shortage(address);
         }
     }
 
@@ -137,8 +137,9 @@ impl Nat {
         let Some(found) = find_address(&mut self.addresses, address) else {
             return true;
         };
-        let has_enough =
-            |space: &PortSpace| space.free_without(blocks) >= self.settings.low_water_ports;
+        let has_enough = |space: &PortSpace| {
+            space.free_ports_outside_blocks(blocks) >= self.settings.low_water_ports
+        };
         let can = found.port_spaces.iter().all(has_enough);
         if can {
             for block in blocks {
@@ -161,7 +162,7 @@ impl Nat {
         let address =
             find_address(&mut self.addresses, external).ok_or(DropReason::NatExhausted)?;
         let linger = self.settings.linger;
-        address.reclaim(kind, now, linger, RECLAIM_LIMIT);
+        address.reclaim_expired_ports(kind, now, linger, RECLAIM_LIMIT);
         let mapping = |port, is_new| Mapping {
             outside: Endpoint::new(external, port),
             is_new,
@@ -171,13 +172,13 @@ impl Nat {
         }
         let mut port = address.port_space(kind).allocate(inside, &mut self.random);
         if port.is_none() {
-            address.reclaim(kind, now, linger, RECLAIM_LIMIT_WHEN_EXHAUSTED);
+            address.reclaim_expired_ports(kind, now, linger, RECLAIM_LIMIT_WHEN_EXHAUSTED);
             port = address.port_space(kind).allocate(inside, &mut self.random);
         }
         if let Some(port) = port {
             address.directory.write(kind, port, Some(inside));
         }
-        self.check_low_water(external);
+        self.update_port_shortage(external);
         Ok(mapping(port.ok_or(DropReason::NatExhausted)?, true))
     }
 
@@ -198,7 +199,7 @@ impl Nat {
         let Some((kind, address)) = kind.zip(find_address(&mut self.addresses, outside.ip)) else {
             return ReserveOutcome::Unmanaged;
         };
-        address.reclaim(kind, now, self.settings.linger, RECLAIM_LIMIT);
+        address.reclaim_expired_ports(kind, now, self.settings.linger, RECLAIM_LIMIT);
         let reserved = address.port_space(kind).reserve(inside, outside.port);
         if reserved == ReserveOutcome::Created {
             address.directory.write(kind, outside.port, Some(inside));
@@ -218,17 +219,17 @@ impl Nat {
         if let Some(kind) = PortSpaceKind::of(protocol)
             && let Some(address) = find_address(&mut self.addresses, outside.ip)
         {
-            address.reclaim(kind, now, linger, RECLAIM_LIMIT);
+            address.reclaim_expired_ports(kind, now, linger, RECLAIM_LIMIT);
             let space = address.port_space(kind);
             space.release(inside, outside.port, now, linger);
         }
     }
 
     /// The inside endpoint mapped to `outside`, including while the mapping lingers after its last session.
-    pub fn inside_of(&self, protocol: Protocol, outside: Endpoint) -> Option<Endpoint> {
+    pub fn inside_endpoint(&self, protocol: Protocol, outside: Endpoint) -> Option<Endpoint> {
         let kind = PortSpaceKind::of(protocol)?;
         let spaces = &self.address(outside.ip)?.port_spaces;
-        spaces.get(kind.index())?.inside_of(outside.port)
+        spaces.get(kind.index())?.inside_endpoint(outside.port)
     }
 
     /// The number of free ports of an address, in the protocol that has the fewest.
@@ -239,7 +240,7 @@ impl Nat {
 
     /// Whether `address` has fewer free ports than [`Settings::low_water_ports`]. If not, its next shortage will be reported.
     pub fn is_low_on_ports(&mut self, address: IpAddr) -> bool {
-        self.check_low_water(address);
+        self.update_port_shortage(address);
         find_address(&mut self.addresses, address).is_some_and(|found| found.is_shortage_reported)
     }
 
@@ -273,7 +274,7 @@ impl Nat {
         self.addresses.iter().find(|it| it.ip == ip)
     }
 
-    fn check_low_water(&mut self, address: IpAddr) {
+    fn update_port_shortage(&mut self, address: IpAddr) {
         let Some(found) = find_address(&mut self.addresses, address) else {
             return;
         };
@@ -312,7 +313,13 @@ impl ExternalAddress {
     }
 
     /// Frees up to `limit` ports whose linger time has expired.
-    fn reclaim(&mut self, kind: PortSpaceKind, now: Instant, linger: Duration, limit: usize) {
+    fn reclaim_expired_ports(
+        &mut self,
+        kind: PortSpaceKind,
+        now: Instant,
+        linger: Duration,
+        limit: usize,
+    ) {
         let directory = Arc::clone(&self.directory);
         let unmap = |port| directory.write(kind, port, None);
         self.port_space(kind)

@@ -69,7 +69,7 @@ impl PortSpace {
         if !self.grants.has(block) {
             self.grants.add(block);
             self.free_ports += self.holders.bitmap(block).count_free();
-            self.update_masks(block);
+            self.update_free_block_masks(block);
         }
     }
 
@@ -81,7 +81,7 @@ impl PortSpace {
         if self.grants.has(block) {
             self.grants.remove(block);
             self.free_ports -= self.holders.bitmap(block).count_free();
-            self.update_masks(block);
+            self.update_free_block_masks(block);
         }
     }
 
@@ -90,7 +90,7 @@ impl PortSpace {
     }
 
     /// The number of free ports in granted blocks other than `blocks`, which must be distinct.
-    pub(crate) fn free_without(&self, blocks: &[PortBlock]) -> u32 {
+    pub(crate) fn free_ports_outside_blocks(&self, blocks: &[PortBlock]) -> u32 {
         let granted = blocks.iter().filter(|block| self.grants.has(**block));
         let excluded = granted.map(|block| self.holders.bitmap(*block).count_free());
         self.free_ports.saturating_sub(excluded.sum())
@@ -111,7 +111,7 @@ impl PortSpace {
     }
 
     pub(crate) fn add_destination(&mut self, port: u16, destination: Endpoint) {
-        let bit = self.filter_bit(port, destination);
+        let bit = self.destination_bloom_bit(port, destination);
         if let Some(holder) = self.holders.get_mut(port) {
             holder.destination_filter |= bit;
         }
@@ -120,12 +120,13 @@ impl PortSpace {
     /// Whether another inside endpoint holds `port` and may have a session with the destination of `key`.
     pub(crate) fn may_collide(&self, port: u16, key: &FlowKey) -> bool {
         self.holders.get(port).is_some_and(|it| {
-            it.inside != key.src && it.destination_filter & self.filter_bit(port, key.dst) != 0
+            it.inside != key.src
+                && it.destination_filter & self.destination_bloom_bit(port, key.dst) != 0
         })
     }
 
     /// The Bloom filter bit of a destination. It hashes the port too, so that collisions differ between ports.
-    fn filter_bit(&self, port: u16, destination: Endpoint) -> u64 {
+    fn destination_bloom_bit(&self, port: u16, destination: Endpoint) -> u64 {
         1 << (self.spare_ports.hasher().hash_one((port, destination)) >> 58)
     }
 
@@ -212,22 +213,22 @@ impl PortSpace {
             holder.is_in_linger_queue = true;
             self.lingering.push_back((now + linger, port));
         }
-        self.promote_spare(inside, port);
+        self.promote_spare_port(inside, port);
     }
 
     /// Replaces the idle primary port of `inside` with a spare port that still has sessions.
-    fn promote_spare(&mut self, inside: Endpoint, port: u16) {
+    fn promote_spare_port(&mut self, inside: Endpoint, port: u16) {
         if self.spare_ports.is_empty() || self.port_of(inside) != Some(port) {
             return;
         }
         let mut spares = self.spare_ports.get(&inside).into_iter().flatten().copied();
         if let Some(next) = spares.find(|spare| self.is_in_use(*spare)) {
-            self.drop_spare(inside, next);
+            self.remove_spare_port(inside, next);
             self.set_port(inside, next);
         }
     }
 
-    fn drop_spare(&mut self, inside: Endpoint, port: u16) {
+    fn remove_spare_port(&mut self, inside: Endpoint, port: u16) {
         if let Some(spares) = self.spare_ports.get_mut(&inside) {
             spares.retain(|spare| *spare != port);
             if spares.is_empty() {
@@ -273,16 +274,17 @@ impl PortSpace {
     }
 
     fn port_of(&self, inside: Endpoint) -> Option<u16> {
-        self.by_inside.find(inside, |it| self.inside_of(it))
+        self.by_inside.find(inside, |it| self.inside_endpoint(it))
     }
 
     fn set_port(&mut self, inside: Endpoint, port: u16) {
         let holders = &self.holders;
-        self.by_inside.set(inside, port, |it| holders.inside_of(it));
+        self.by_inside
+            .set(inside, port, |it| holders.inside_endpoint(it));
     }
 
-    pub(crate) fn inside_of(&self, port: u16) -> Option<Endpoint> {
-        self.holders.inside_of(port)
+    pub(crate) fn inside_endpoint(&self, port: u16) -> Option<Endpoint> {
+        self.holders.inside_endpoint(port)
     }
 
     fn choose_free_port(&self, wanted: u16, random: &mut Random) -> Option<u16> {
@@ -311,7 +313,7 @@ impl PortSpace {
         if let Some(block) = self.holders.put(port, holder) {
             self.ports_in_use += 1;
             self.free_ports -= u32::from(self.grants.has(block));
-            self.update_masks(block);
+            self.update_free_block_masks(block);
         }
     }
 
@@ -320,15 +322,16 @@ impl PortSpace {
             return;
         };
         self.free_ports += u32::from(self.grants.has(block));
-        let inside_of = |it| self.holders.inside_of(it);
+        let inside_of = |it| self.holders.inside_endpoint(it);
         self.by_inside.remove(holder.inside, port, inside_of);
         if !self.spare_ports.is_empty() {
-            self.drop_spare(holder.inside, port);
+            self.remove_spare_port(holder.inside, port);
         }
-        self.update_masks(block);
+        self.update_free_block_masks(block);
     }
 
-    fn update_masks(&mut self, block: PortBlock) {
-        self.grants.update_masks(block, self.holders.bitmap(block));
+    fn update_free_block_masks(&mut self, block: PortBlock) {
+        self.grants
+            .update_free_block_masks(block, self.holders.bitmap(block));
     }
 }

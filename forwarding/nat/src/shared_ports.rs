@@ -12,14 +12,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use ahash::RandomState;
 use types::{Endpoint, FlowKey, Protocol};
 
-/// The number of partitions of the shared-port maps. Each grows separately, and in `SharedFlows` has its own lock, so
+/// The number of partitions of the shared-port maps. Each grows separately, and in `SharedPortFlows` has its own lock, so
 /// that a rehash delays packets only briefly.
 const STRIPE_COUNT: usize = 64;
 
 /// The flows of one external address that share a NAT port, indexed by the key of their replies. Readers take no lock
 /// while it is empty.
 #[derive(Debug)]
-pub(crate) struct SharedFlows {
+pub(crate) struct SharedPortFlows {
     len: AtomicUsize,
     stripes: Box<[RwLock<FlowStripe>]>,
 }
@@ -32,7 +32,7 @@ struct FlowStripe {
     flows_per_port: HashMap<(Protocol, u16), u32, RandomState>,
 }
 
-impl SharedFlows {
+impl SharedPortFlows {
     pub(crate) fn new(hasher: &RandomState) -> Self {
         let stripe = |_| {
             RwLock::new(FlowStripe {
@@ -50,7 +50,7 @@ impl SharedFlows {
         self.len.load(Ordering::Acquire) == 0
     }
 
-    pub(crate) fn inside_of(&self, reply: &FlowKey) -> Option<Endpoint> {
+    pub(crate) fn inside_endpoint(&self, reply: &FlowKey) -> Option<Endpoint> {
         let stripe = self.stripe(reply.dst.port).filter(|_| !self.is_empty())?;
         Some(stripe.read().ok()?.flows.get(reply)?.0)
     }

@@ -131,8 +131,8 @@ proptest! {
                 NatOperation::AdvanceTime(seconds) => now += Duration::from_secs(seconds),
             }
             for Session { protocol, inside, outside } in &model.sessions {
-                prop_assert_eq!(nat.inside_of(*protocol, *outside), Some(*inside));
-                prop_assert_eq!(directory.inside_of(*protocol, *outside), Some(*inside));
+                prop_assert_eq!(nat.inside_endpoint(*protocol, *outside), Some(*inside));
+                prop_assert_eq!(directory.inside_endpoint(*protocol, *outside), Some(*inside));
             }
             let held = model.sessions.iter().map(|session| (session.protocol, session.outside));
             let held: BTreeSet<_> = held.collect();

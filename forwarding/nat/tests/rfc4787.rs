@@ -132,10 +132,10 @@ fn icmp_and_icmpv6_query_identifiers_are_mapped_like_ports() {
         )
         .unwrap();
     assert_eq!(
-        nat.inside_of(Protocol::ICMP, mapping.outside),
+        nat.inside_endpoint(Protocol::ICMP, mapping.outside),
         Some(inside_endpoint(1, 7))
     );
-    assert_eq!(nat.inside_of(Protocol::UDP, mapping.outside), None);
+    assert_eq!(nat.inside_endpoint(Protocol::UDP, mapping.outside), None);
 
     let v6: IpAddr = "2001:db8::1".parse().unwrap();
     let host = Endpoint::new("2001:db8:1::9".parse().unwrap(), 7);
@@ -143,11 +143,12 @@ fn icmp_and_icmpv6_query_identifiers_are_mapped_like_ports() {
     nat.grant_block(v6, port_block(5));
     let mapping = nat.map_endpoint(Protocol::ICMPV6, host, v6, NOW).unwrap();
     assert_eq!(
-        nat.directory().inside_of(Protocol::ICMPV6, mapping.outside),
+        nat.directory()
+            .inside_endpoint(Protocol::ICMPV6, mapping.outside),
         Some(host)
     );
     assert_eq!(
-        nat.inside_of(Protocol::ICMP, Endpoint::new(external_address(), 1024)),
+        nat.inside_endpoint(Protocol::ICMP, Endpoint::new(external_address(), 1024)),
         None
     );
 }
@@ -252,7 +253,7 @@ fn lingering_port_is_reusable_only_by_its_previous_inside_endpoint() {
         .unwrap();
     assert_eq!((next.outside, next.is_new), (outside, true));
     assert_eq!(
-        nat.directory().inside_of(Protocol::TCP, outside),
+        nat.directory().inside_endpoint(Protocol::TCP, outside),
         Some(other)
     );
 }
@@ -452,12 +453,15 @@ fn set_addresses_keeps_the_mappings_of_remaining_addresses() {
     let second: IpAddr = [203, 0, 113, 2].into();
     nat.set_addresses(&[second, external_address()]);
     assert_eq!(
-        nat.directory().inside_of(Protocol::TCP, outside),
+        nat.directory().inside_endpoint(Protocol::TCP, outside),
         Some(inside_endpoint(1, 1))
     );
     assert_eq!(nat.take_port_shortage(), Some(second));
     nat.set_addresses(&[second]);
-    assert_eq!(nat.directory().inside_of(Protocol::TCP, outside), None);
+    assert_eq!(
+        nat.directory().inside_endpoint(Protocol::TCP, outside),
+        None
+    );
     assert_eq!(nat.free_ports(external_address()), 0);
 }
 

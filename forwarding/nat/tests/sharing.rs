@@ -31,7 +31,7 @@ fn replies_on_shared_ports_reach_their_inside_endpoint_and_no_port_leaks() {
                     ..key.reversed()
                 };
                 assert_eq!(
-                    nat.directory().inside_of_reply(&reply),
+                    nat.directory().inside_endpoint_of_reply(&reply),
                     Some(key.src),
                     "step {step}"
                 );
@@ -59,7 +59,7 @@ fn replies_on_shared_ports_reach_their_inside_endpoint_and_no_port_leaks() {
         }
         assert_eq!(nat.ports_in_use(), 0);
         for outside in live.values() {
-            let lingers = nat.inside_of(Protocol::UDP, *outside).is_some();
+            let lingers = nat.inside_endpoint(Protocol::UDP, *outside).is_some();
             assert_eq!(nat.directory().is_mapped(Protocol::UDP, *outside), lingers);
         }
     }

@@ -12,7 +12,7 @@ pub(crate) type Key = (Giid, IpAddr);
 pub(crate) struct Entry {
     pub(crate) state: State,
     /// Whether the router sends packets to this neighbour. Entries learned only from requests are evicted first.
-    pub(crate) is_needed: bool,
+    pub(crate) has_outgoing_traffic: bool,
     /// When the entry was last learned or confirmed.
     pub(crate) updated_at: Instant,
     pub(crate) deadline: Option<Instant>,
@@ -31,10 +31,10 @@ pub(crate) enum State {
 }
 
 impl Entry {
-    pub(crate) const fn new(state: State, is_needed: bool, now: Instant) -> Self {
+    pub(crate) const fn new(state: State, has_outgoing_traffic: bool, now: Instant) -> Self {
         Self {
             state,
-            is_needed,
+            has_outgoing_traffic,
             updated_at: now,
             deadline: None,
         }

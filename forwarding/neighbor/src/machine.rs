@@ -45,7 +45,7 @@ impl NeighborCache {
     /// Processes one event, and returns the actions for the caller to perform. An empty result does not allocate.
     pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Action> {
         match event {
-            Event::Needed { interface, ip } => self.on_needed((interface, ip), now),
+            Event::Needed { interface, ip } => self.on_resolution_request((interface, ip), now),
             Event::Used { interface, ip } => self.on_used((interface, ip), now),
             Event::Received {
                 interface,
@@ -53,7 +53,7 @@ impl NeighborCache {
                 mac,
                 kind,
             } => {
-                if can_be_neighbor(ip) && mac != MacAddr::ZERO && !mac.is_group() {
+                if can_be_neighbor(ip) && mac != MacAddr::ZERO && !mac.is_multicast_or_broadcast() {
                     self.on_received((interface, ip), mac, kind, now)
                 } else {
                     Vec::new()
@@ -104,7 +104,7 @@ impl NeighborCache {
         self.len() == 0
     }
 
-    fn on_needed(&mut self, key: Key, now: Instant) -> Vec<Action> {
+    fn on_resolution_request(&mut self, key: Key, now: Instant) -> Vec<Action> {
         let Some(entry) = self.entries.get(key) else {
             return self.start_resolution(key, now);
         };
@@ -112,7 +112,7 @@ impl NeighborCache {
             State::Incomplete { .. } => Vec::new(),
             // The requester has missed the earlier `Learned`, so repeat it.
             State::Reachable(mac) | State::Probe { mac, .. } => {
-                self.mark_needed(key, entry);
+                self.mark_outgoing_traffic(key, entry);
                 vec![Action::Learned(neighbor_record(key, mac))]
             }
             State::Stale(mac) => {
@@ -148,15 +148,15 @@ impl NeighborCache {
         match entry.state {
             State::Stale(mac) => self.start_probe(key, entry, mac, now),
             State::Reachable(_) => {
-                self.mark_needed(key, entry);
+                self.mark_outgoing_traffic(key, entry);
                 Vec::new()
             }
             State::Incomplete { .. } | State::Probe { .. } => Vec::new(),
         }
     }
 
-    fn mark_needed(&mut self, key: Key, mut entry: Entry) {
-        entry.is_needed = true;
+    fn mark_outgoing_traffic(&mut self, key: Key, mut entry: Entry) {
+        entry.has_outgoing_traffic = true;
         self.entries.put(key, entry);
     }
 
@@ -167,7 +167,7 @@ impl NeighborCache {
         mac: MacAddr,
         now: Instant,
     ) -> Vec<Action> {
-        entry.is_needed = true;
+        entry.has_outgoing_traffic = true;
         self.await_reply(key, entry, State::Probe { mac, attempts: 1 }, now);
         vec![solicit(key, Some(mac))]
     }
@@ -217,7 +217,7 @@ impl NeighborCache {
             State::Incomplete { .. } | State::Stale(_) | State::Probe { .. } => None,
         };
         let known = entry.state.mac();
-        let entry = Entry::new(state, entry.is_needed, now);
+        let entry = Entry::new(state, entry.has_outgoing_traffic, now);
         self.entries.put(key, Entry { deadline, ..entry });
         match state.mac() {
             Some(mac) if known != Some(mac) => vec![Action::Learned(neighbor_record(key, mac))],

@@ -28,7 +28,7 @@ impl EntryTable {
         }
         if entry.state.mac().is_some() {
             self.eviction_order
-                .insert((entry.is_needed, entry.updated_at, key));
+                .insert((entry.has_outgoing_traffic, entry.updated_at, key));
         }
         self.entries.insert(key, entry);
     }
@@ -39,7 +39,7 @@ impl EntryTable {
             self.deadlines.remove(&(deadline, key));
         }
         self.eviction_order
-            .remove(&(entry.is_needed, entry.updated_at, key));
+            .remove(&(entry.has_outgoing_traffic, entry.updated_at, key));
         Some(entry)
     }
 

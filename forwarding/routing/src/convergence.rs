@@ -57,7 +57,7 @@ pub struct StaleRouteSweep {
     /// Why the stale routes were removed.
     pub cause: SweepCause,
     /// How long the stale routes were retained.
-    pub held_for: Duration,
+    pub retention_time: Duration,
     /// The number of stale routes removed.
     pub routes_removed: usize,
     /// The number of the protocol's routes that remain.

@@ -73,7 +73,7 @@ impl Rib {
     }
 
     /// Whether zebra is connected.
-    pub const fn is_connected(&self) -> bool {
+    pub const fn is_zebra_connected(&self) -> bool {
         self.selected.is_some()
     }
 
@@ -187,13 +187,15 @@ impl Rib {
                     Some(origin) => {
                         let attributes = RouteAttributes {
                             origin,
-                            incarnation: self.incarnation(origin),
+                            daemon_exit_count: self.daemon_exit_count(origin),
                             is_v6: prefix.addr().is_ipv6(),
                             via,
                         };
                         // This route may only be replacing one whose daemon has exited.
                         let before = selected.get(prefix);
-                        if before.is_some_and(|it| it.origin != origin && self.is_orphaned(it)) {
+                        if before
+                            .is_some_and(|it| it.origin != origin && self.is_from_exited_daemon(it))
+                        {
                             self.withdraw(&mut selected, prefix);
                         }
                         self.install(prefix, selected.insert(prefix, attributes), now);
@@ -207,13 +209,13 @@ impl Rib {
         self.selected = Some(selected);
     }
 
-    fn incarnation(&self, origin: Origin) -> u32 {
+    fn daemon_exit_count(&self, origin: Origin) -> u32 {
         self.daemon_exits.get(&origin).copied().unwrap_or(0)
     }
 
     /// Whether a route came from a daemon that has since exited, while the restarted daemon has not converged.
-    fn is_orphaned(&self, attributes: &RouteAttributes) -> bool {
-        attributes.incarnation < self.incarnation(attributes.origin)
+    fn is_from_exited_daemon(&self, attributes: &RouteAttributes) -> bool {
+        attributes.daemon_exit_count < self.daemon_exit_count(attributes.origin)
             && self.is_retaining_routes(attributes.origin)
     }
 
@@ -246,7 +248,7 @@ impl Rib {
         let Some(attributes) = selected.remove(prefix) else {
             return;
         };
-        if self.is_orphaned(&attributes) {
+        if self.is_from_exited_daemon(&attributes) {
             // Zebra withdraws the routes of a daemon that has exited. Retain them: no neighbour has withdrawn them.
             self.stale.set(prefix, self.learnt.get(prefix).cloned());
         } else if self.stale.get(prefix).is_none() {
@@ -287,7 +289,7 @@ impl Rib {
         StaleRouteSweep {
             origin,
             cause,
-            held_for: now.saturating_since(since.unwrap_or(now)),
+            retention_time: now.saturating_since(since.unwrap_or(now)),
             routes_removed: stale.count_by_origin(origin),
             routes_kept: self.learnt.count_by_origin(origin),
         }

@@ -17,7 +17,7 @@ const MAX_NEXT_HOPS: usize = 256;
 pub(crate) struct RouteAttributes {
     pub(crate) origin: Origin,
     /// The number of times that the protocol's daemon had exited before it provided the route.
-    pub(crate) incarnation: u32,
+    pub(crate) daemon_exit_count: u32,
     pub(crate) is_v6: bool,
     pub(crate) via: RouteTarget,
 }
@@ -69,7 +69,7 @@ impl SelectedRoutes {
         let attributes = known.map_or_else(|| Arc::new(attributes), |(known, _)| Arc::clone(known));
         *self.routes_per_origin.entry(attributes.origin).or_default() += 1;
         let before = self.routes.insert(prefix, Arc::clone(&attributes));
-        self.decrement_count(before.as_deref());
+        self.decrement_route_count(before.as_deref());
         self.cached_path(&attributes)
     }
 
@@ -85,11 +85,11 @@ impl SelectedRoutes {
 
     pub(crate) fn remove(&mut self, prefix: IpNet) -> Option<Arc<RouteAttributes>> {
         let before = self.routes.remove(&prefix);
-        self.decrement_count(before.as_deref());
+        self.decrement_route_count(before.as_deref());
         before
     }
 
-    fn decrement_count(&mut self, attributes: Option<&RouteAttributes>) {
+    fn decrement_route_count(&mut self, attributes: Option<&RouteAttributes>) {
         if let Some(count) = attributes.and_then(|it| self.routes_per_origin.get_mut(&it.origin)) {
             *count -= 1;
         }

@@ -36,7 +36,7 @@ fn takeover_applies_updates_at_once_and_sweeps_stale_routes_after_end_of_rib() {
     let sweep = StaleRouteSweep {
         origin: Origin::Bgp,
         cause: SweepCause::Converged,
-        held_for: Duration::from_secs(102),
+        retention_time: Duration::from_secs(102),
         routes_removed: 1,
         routes_kept: 3,
     };

@@ -17,7 +17,7 @@ pub struct SessionIdGenerator {
 }
 
 impl SessionIdGenerator {
-    const COUNTER_BITS: u32 = SessionId::MOVES_SHIFT;
+    const COUNTER_BITS: u32 = SessionId::GROUP_MOVE_COUNT_SHIFT;
     const PROCESSOR_SHIFT: u32 = 40;
 
     /// Creates the generator for one session processor in one run of `node`.
@@ -68,11 +68,11 @@ mod tests {
         let mut ids = SessionIdGenerator::new(NodeId(1), 0, 5);
         let (first, other) = (ids.generate(GroupId::Second), ids.generate(GroupId::Second));
         let mut groups = [GroupId::First, GroupId::Second].into_iter().cycle();
-        let all = core::iter::successors(Some(first), |id| id.moved_to(groups.next()?));
+        let all = core::iter::successors(Some(first), |id| id.moved_to_group(groups.next()?));
         let all: Vec<_> = all.collect();
         assert_eq!(all.iter().collect::<HashSet<_>>().len(), 16);
         assert_eq!(
-            (all[15].group(), all[15].group_moves()),
+            (all[15].group(), all[15].group_move_count()),
             (GroupId::First, 15)
         );
         assert!(

@@ -36,7 +36,7 @@ pub use input::{
 pub use nat_rules::{InterfaceRules, NatPool, NatRules, PoolEntry, StaticMapping, addresses_of};
 pub use ranges::{
     IPV4_KEY_RANGE, Range, RangeSet, address_from_key, address_key, address_ranges, prefix_ranges,
-    protocol_keys, transport_key,
+    protocol_key_range, transport_key,
 };
 pub use rate_limit::RateLimit;
 pub use routes::{Egress, NextHop, PathId, RouteSet, ServiceRoute};
@@ -163,7 +163,7 @@ impl Policy {
     }
 
     /// The routes of the service that matches the destination of `key`, whatever its access policy.
-    pub fn routes_to(&self, key: &FlowKey) -> Option<&RouteSet> {
+    pub fn service_routes_for(&self, key: &FlowKey) -> Option<&RouteSet> {
         let found = self.services.find(key.dst.ip, key.protocol, key.dst.port)?;
         match &found.service.route {
             Route::ServiceRoutes(routes) => Some(routes),
@@ -173,14 +173,16 @@ impl Policy {
 
     /// Whether a port forward matches the destination of `key`, whatever its access policy.
     pub fn matches_port_forward(&self, key: &FlowKey) -> bool {
-        let width = self.services.port_forward_width(key.protocol, key.dst);
+        let width = self
+            .services
+            .port_forward_range_width(key.protocol, key.dst);
         width.is_some()
     }
 
     /// Whether the port of `public` belongs to a port forward, so that source NAT must not allocate it. A forward of
     /// all ports reserves none.
     pub fn is_port_reserved(&self, protocol: Protocol, public: types::Endpoint) -> bool {
-        let width = self.services.port_forward_width(protocol, public);
+        let width = self.services.port_forward_range_width(protocol, public);
         width.is_some_and(|width| width < u16::MAX - 1)
     }
 
@@ -256,7 +258,7 @@ impl Policy {
     }
 
     /// The source prefixes that assign tenants.
-    pub fn member_prefixes(&self) -> impl Iterator<Item = IpNet> {
+    pub fn tenant_member_prefixes(&self) -> impl Iterator<Item = IpNet> {
         self.tenants.prefixes()
     }
 
@@ -272,7 +274,7 @@ impl Policy {
     }
 
     /// The limits on latency, jitter and loss that services require of paths to SVR peers.
-    pub fn slas(&self) -> impl Iterator<Item = svr::Sla> {
+    pub fn svr_path_slas(&self) -> impl Iterator<Item = svr::Sla> {
         self.services().filter_map(|service| match &service.route {
             Route::SvrPeers(preference) => preference.sla,
             Route::ServiceRoutes(_) | Route::Fib => None,

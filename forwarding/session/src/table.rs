@@ -31,8 +31,8 @@ mod traffic_scan;
 mod translation;
 
 use types::{
-    Digest, Direction, DropReason, Epoch, FlowKey, Instant, NodeId, PerGroup, SessionId,
-    SessionLimits, TrafficCounts,
+    Direction, DropReason, Epoch, FlowKey, Instant, NodeId, PerGroup, SessionId, SessionLimits,
+    SessionTableDigest, TrafficCounts,
 };
 
 use crate::expiry::TimerWheel;
@@ -112,7 +112,7 @@ pub struct SessionTable {
     hosts: hosts::HostSessionCounts,
     cursors: eviction::EvictionCursors,
     ownerships: PerGroup<Ownership>,
-    digest: Digest,
+    digest: SessionTableDigest,
     accounting: Accounting,
     traffic_scan: TrafficScan,
     /// Flows that are still to be removed from the XDP and TC maps.
@@ -140,7 +140,7 @@ impl SessionTable {
             hasher,
             limits: SessionLimits::with_capacity(limit),
             ownerships: PerGroup::default(),
-            digest: Digest::default(),
+            digest: SessionTableDigest::default(),
             evicted_flows: Vec::new(),
             nat_collisions: 0,
             transfers_in: 0,
@@ -192,7 +192,10 @@ impl SessionTable {
             return Err(DropReason::UnsolicitedInbound);
         }
         let session = Session::open(new, now);
-        self.accounting.account_for(&session).breakdown.opened += 1;
+        self.accounting
+            .breakdown_entry_for(&session)
+            .breakdown
+            .opened += 1;
         let slot = self.insert(session, now);
         self.changes.mark_changed(slot.0);
         Ok(slot)
@@ -210,7 +213,7 @@ impl SessionTable {
         let Some(session) = self.sessions.get_mut(hit.slot.0) else {
             return SessionTransitions::default();
         };
-        session.add_traffic(hit.direction, TrafficCounts::packet(bytes), now);
+        session.add_traffic(hit.direction, TrafficCounts::single_packet(bytes), now);
         let before = session.connection_state();
         session.track_state(hit.direction, segment);
         let after = session.connection_state();
@@ -284,7 +287,7 @@ impl SessionTable {
 
     /// The incrementally updated digest of the replicated sessions. It is equal on nodes that hold the same versions of
     /// the same sessions; unpublished sessions do not count.
-    pub const fn digest(&self) -> &Digest {
+    pub const fn digest(&self) -> &SessionTableDigest {
         &self.digest
     }
 

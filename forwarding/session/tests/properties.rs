@@ -15,8 +15,8 @@ use session::{
     SessionTable,
 };
 use types::{
-    Digest, Direction, DropReason, Endpoint, Epoch, FlowKey, Giid, GroupId, Hop, Instant, Name,
-    NodeId, PerGroup, Protocol, SessionChange, SessionId, SessionRecord,
+    Direction, DropReason, Endpoint, Epoch, FlowKey, Giid, GroupId, Hop, Instant, Name, NodeId,
+    PerGroup, Protocol, SessionChange, SessionId, SessionRecord, SessionTableDigest,
 };
 
 const TABLE_CAPACITY: usize = 12;
@@ -278,7 +278,8 @@ impl Simulation {
         let table = &self.active.table;
         prop_assert_eq!(table.len(), self.model.len());
         for table in [table, &self.standby.table] {
-            let from_scratch: Digest = table.iter().map(|(_, session)| session.record()).collect();
+            let from_scratch: SessionTableDigest =
+                table.iter().map(|(_, session)| session.record()).collect();
             prop_assert_eq!(table.digest(), &from_scratch);
             prop_assert_eq!(table.digest().total(), from_scratch.total());
         }

@@ -10,8 +10,8 @@ use proptest::prelude::*;
 use session::table::AuditEntry;
 use session::{OwnerStamp, Repair, SessionTable};
 use types::{
-    DIGEST_SHARDS, Digest, Endpoint, Epoch, FlowKey, Giid, GroupId, Hop, Instant, Name, NodeId,
-    PerGroup, Protocol, SessionChange, SessionId, SessionRecord, ShardSet,
+    DIGEST_SHARDS, Endpoint, Epoch, FlowKey, Giid, GroupId, Hop, Instant, Name, NodeId, PerGroup,
+    Protocol, SessionChange, SessionId, SessionRecord, SessionTableDigest, ShardSet,
 };
 
 /// The active node's owner ID and epoch. Records may also have the previous epoch.
@@ -62,7 +62,7 @@ proptest! {
                 standby.install(&change, Instant::START, &mut gone);
             }
         }
-        let expected: Digest = committed.values().collect();
+        let expected: SessionTableDigest = committed.values().collect();
         prop_assert_eq!(active.digest(), &expected);
         prop_assert_eq!(standby.digest(), &expected);
         for id in forwarded {
@@ -74,18 +74,18 @@ proptest! {
 /// Compares the whole table with the committed records and repairs every difference.
 fn apply_repair(table: &mut SessionTable, committed: &BTreeMap<SessionId, SessionRecord>) {
     let all: ShardSet = (0..DIGEST_SHARDS).collect();
-    let mut local_rank: Vec<AuditEntry> = Vec::new();
-    table.list_for_audit(&all, 0, u32::MAX, &mut local_rank);
+    let mut local_version: Vec<AuditEntry> = Vec::new();
+    table.list_for_audit(&all, 0, u32::MAX, &mut local_version);
     let mut ranks: BTreeMap<_, _> = committed.keys().map(|id| (*id, None)).collect();
     ranks.extend(
-        local_rank
+        local_version
             .iter()
-            .map(|local_rank| (local_rank.id, Some(local_rank.rank))),
+            .map(|local_version| (local_version.id, Some(local_version.epoch_and_version))),
     );
-    for (id, local_rank) in ranks {
+    for (id, local_version) in ranks {
         let repair = Repair {
             id,
-            local_rank,
+            local_version,
             committed: committed.get(&id).cloned(),
         };
         table.repair(&repair, Instant::START, &mut Vec::new());
@@ -94,7 +94,7 @@ fn apply_repair(table: &mut SessionTable, committed: &BTreeMap<SessionId, Sessio
 
 fn commit_change(committed: &mut BTreeMap<SessionId, SessionRecord>, change: &SessionChange) {
     let known = committed.get(&change.id());
-    if known.is_some_and(|known| known.rank() >= change.rank()) {
+    if known.is_some_and(|known| known.epoch_and_version() >= change.epoch_and_version()) {
         return;
     }
     match change {

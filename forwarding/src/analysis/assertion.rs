@@ -5,7 +5,7 @@ use types::{FlowKey, Name, Protocol};
 
 use super::Analysis;
 use super::classes::{SenderClass, flow_key, lowest_value};
-use super::diagram::{Diagrams, FLOW_FIELD_COUNT, Node};
+use super::diagram::{DecisionDiagrams, FLOW_FIELD_COUNT, Node};
 use super::reach::{FlowRegion, Reachability};
 use super::target::DeliveryTarget;
 
@@ -71,10 +71,14 @@ impl Analysis {
             if target == DeliveryTarget::Router && !includes_router {
                 continue;
             }
-            let mut matching =
-                region.matching_flows(diagrams, sender, (conditions, DeliveryTarget::UNTRANSLATED));
+            let mut matching = region.matching_flows_diagram(
+                diagrams,
+                sender,
+                (conditions, DeliveryTarget::UNTRANSLATED),
+            );
             if expectation == Expectation::Never && target != DeliveryTarget::UNTRANSLATED {
-                let translated = region.matching_flows(diagrams, sender, (conditions, target));
+                let translated =
+                    region.matching_flows_diagram(diagrams, sender, (conditions, target));
                 matching = diagrams.first_match(&[matching, translated]);
             }
             if matching != Node::NONE {
@@ -82,7 +86,7 @@ impl Analysis {
             }
             let violating = match expectation {
                 Expectation::Never => diagrams.restrict(matching, region.allowed),
-                Expectation::Always => diagrams.without(matching, region.allowed),
+                Expectation::Always => diagrams.restrict_to_complement(matching, region.allowed),
             };
             if let Some(flow) = example_flow(diagrams, violating) {
                 let rule = diagrams.evaluate(region.rules, flow).rule_position();
@@ -108,7 +112,7 @@ fn build_counterexample(
     }
     let policy = decider.policy();
     let from = crate::pipeline::policy_ingress(sender.interface);
-    let selection = policy.classify_flow(&from, &decider.service_key(&key));
+    let selection = policy.classify_flow(&from, &decider.key_for_service_match(&key));
     let service = selection
         .service
         .filter(|_| target != DeliveryTarget::Router);
@@ -125,7 +129,10 @@ fn build_counterexample(
 }
 
 /// Picks one flow of `set` as an example, preferring host addresses and common ports; `None` if `set` is empty.
-pub(super) fn example_flow(diagrams: &Diagrams, set: Node) -> Option<[u128; FLOW_FIELD_COUNT]> {
+pub(super) fn example_flow(
+    diagrams: &DecisionDiagrams,
+    set: Node,
+) -> Option<[u128; FLOW_FIELD_COUNT]> {
     let first = diagrams.split_into_boxes(set, 1).pop()?;
     let prefer = |set: &RangeSet, values: &[u128]| {
         let found = values.iter().copied().find(|it| set.contains(*it));

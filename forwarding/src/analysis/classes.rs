@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use session::policy::{
     Classification, IPV4_KEY_RANGE, RangeSet, Service, ServiceMatch, ServiceRoute,
-    address_from_key, address_key, protocol_keys, transport_key,
+    address_from_key, address_key, protocol_key_range, transport_key,
 };
 use session::{PolicyIngress, Route};
 use types::{Endpoint, FlowKey, Giid, Hop, Name, Protocol};
@@ -48,7 +48,7 @@ pub(super) fn unroutable_addresses() -> RangeSet {
 }
 
 /// The set of all IPv4 addresses if `is_ipv4`, or else of all IPv6 addresses.
-pub(super) fn family_addresses(is_ipv4: bool) -> RangeSet {
+pub(super) fn all_addresses_of_family(is_ipv4: bool) -> RangeSet {
     let ipv4 = RangeSet::from(IPV4_KEY_RANGE);
     if is_ipv4 { ipv4 } else { ipv4.complement() }
 }
@@ -61,9 +61,12 @@ pub(super) fn valid_transports(is_ipv4: bool) -> RangeSet {
         Protocol::ICMP
     };
     let port_zero = [Protocol::TCP, Protocol::UDP].map(|it| transport_key(it, 0));
-    let unused = [Protocol::VRRP, other_icmp].map(protocol_keys);
+    let unused = [Protocol::VRRP, other_icmp].map(protocol_key_range);
     let excluded = unused.into_iter().chain(port_zero.map(|it| (it, it)));
-    let all = RangeSet::from((protocol_keys(Protocol(1)).0, protocol_keys(Protocol(254)).1));
+    let all = RangeSet::from((
+        protocol_key_range(Protocol(1)).0,
+        protocol_key_range(Protocol(254)).1,
+    ));
     all.difference(&excluded.collect())
 }
 
@@ -115,7 +118,7 @@ impl AnalysisInput {
     }
 
     /// The addresses in internal networks: their route has next hops, is not a default route and uses no uplink.
-    pub(super) fn inner_addresses(&self) -> RangeSet {
+    pub(super) fn internal_addresses(&self) -> RangeSet {
         let decider = self.decider();
         let is_inner = |address| {
             let route = decider.lookup_route(address);
@@ -144,7 +147,9 @@ impl AnalysisInput {
         let gateways = routes
             .flat_map(|it| it.path.target().hops())
             .filter_map(|it| it.gateway);
-        let prefixes = self.routed_prefixes().chain(policy.member_prefixes());
+        let prefixes = self
+            .routed_prefixes()
+            .chain(policy.tenant_member_prefixes());
         let prefixes = prefixes.chain(mapped()).chain(gateways.map(IpNet::from));
         let classes = partition_by_prefix(prefixes, &self.non_host_addresses());
         let sampled = classes.into_iter().filter_map(|it| {
@@ -167,7 +172,7 @@ impl AnalysisInput {
                 if reply.is_none() && !is_learnable {
                     continue;
                 }
-                let back = decider.return_hop(interface, &key).ok().map(kind);
+                let back = decider.relaxed_rpf_hop(interface, &key).ok().map(kind);
                 let tenant = policy.tenant(&policy_ingress(interface), *sample);
                 let needs_learned_route = is_learnable && back.is_none();
                 let routing = (reply, back, *mapping, needs_learned_route);
@@ -234,7 +239,7 @@ impl AnalysisInput {
     ) -> DestinationClass<'_> {
         let (decider, policy) = (self.decider(), self.decider().policy());
         let sample = flow_key(sample_address, sample_address, 0);
-        let inside_address = decider.service_key(&sample).dst.ip;
+        let inside_address = decider.key_for_service_match(&sample).dst.ip;
         let services = policy.services_covering(inside_address);
         let all = valid_transports(sample_address.is_ipv4());
         // The router's own address takes a flow unless a forward matches it before a 1:1 mapping is applied.
@@ -283,8 +288,8 @@ fn transport_boundaries<'a>(
 ) -> BTreeSet<u128> {
     let ported = [Protocol::TCP, Protocol::UDP];
     let mut ranges = all.ranges().to_vec();
-    ranges.extend(ported.map(protocol_keys));
-    ranges.extend([Protocol::ICMP, Protocol::ICMPV6].map(protocol_keys));
+    ranges.extend(ported.map(protocol_key_range));
+    ranges.extend([Protocol::ICMP, Protocol::ICMPV6].map(protocol_key_range));
     for matched in services {
         if let Some(transport) = matched.transport {
             ranges.extend(transport.to_range_set().ranges());

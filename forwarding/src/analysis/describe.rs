@@ -5,13 +5,13 @@ use std::net::{IpAddr, SocketAddr};
 
 use ipnet::{IpNet, IpSubnets, Ipv4Subnets, Ipv6Subnets};
 use session::policy::{
-    IPV4_KEY_RANGE, Range, RangeSet, address_from_key, address_key, protocol_keys,
+    IPV4_KEY_RANGE, Range, RangeSet, address_from_key, address_key, protocol_key_range,
 };
 use types::{Endpoint, Protocol};
 
 use super::AnalysisInput;
 use super::assertion::Counterexample;
-use super::classes::{family_addresses, valid_transports};
+use super::classes::{all_addresses_of_family, valid_transports};
 use super::difference::{AccessChange, ChangeKind};
 use super::target::{DeliveryTarget, Translation};
 
@@ -71,14 +71,14 @@ impl FlowFormatter {
     /// Formats the senders that `change` affects, such as `guest` or `lan (192.0.2.11)`.
     pub fn describe_senders(&self, change: &AccessChange) -> String {
         let name = match &change.tenant {
-            Some(tenant) if change.has_other_interfaces => {
+            Some(tenant) if change.is_tenant_on_other_interfaces => {
                 format!("{tenant} on {}", change.ingress)
             }
             Some(tenant) => tenant.to_string(),
             None => format!("anyone on {}", change.ingress),
         };
         let sources = &change.flows.sources;
-        let family = family_addresses(sources.intersects_range(IPV4_KEY_RANGE));
+        let family = all_addresses_of_family(sources.intersects_range(IPV4_KEY_RANGE));
         let others = change
             .tenant_sources
             .intersection(&family)
@@ -139,7 +139,7 @@ impl FlowFormatter {
     }
 
     fn describe_destinations(&self, set: &RangeSet, is_ipv4: bool) -> String {
-        let others = family_addresses(is_ipv4)
+        let others = all_addresses_of_family(is_ipv4)
             .difference(set)
             .difference(&self.non_host_addresses);
         let (included, excluded) = (self.host_labels(set), self.host_labels(&others));
@@ -269,10 +269,10 @@ fn subnets_in_range(first: IpAddr, last: IpAddr) -> impl Iterator<Item = IpNet> 
 fn transport_labels(keys: &RangeSet) -> Vec<String> {
     let mut items = Vec::new();
     let all = (1..=254).map(Protocol);
-    for protocol in all.filter(|it| keys.intersects_range(protocol_keys(*it))) {
+    for protocol in all.filter(|it| keys.intersects_range(protocol_key_range(*it))) {
         let name = protocol_name(protocol);
-        let own = keys.intersection(&protocol_keys(protocol).into());
-        let (first, last) = protocol_keys(protocol);
+        let own = keys.intersection(&protocol_key_range(protocol).into());
+        let (first, last) = protocol_key_range(protocol);
         let others = RangeSet::from((first + 1, last)).difference(&own);
         let spans = |set: &RangeSet| -> Vec<_> {
             let text = |it: &Range| range_text((it.0 - first, it.1 - first));

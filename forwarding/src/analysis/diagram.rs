@@ -26,7 +26,7 @@ pub(super) struct Node(u32);
 
 /// A set of flows, given as the Cartesian product of one range set per flow field.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct FlowBox {
+pub struct FlowRanges {
     /// The destination addresses, as numeric keys, before NAT.
     pub destinations: RangeSet,
     /// The protocols and destination ports, as transport keys, before NAT.
@@ -55,7 +55,7 @@ enum DiagramOp {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Diagrams {
+pub(super) struct DecisionDiagrams {
     branches: Vec<Branch>,
     branch_index: HashMap<Branch, Node>,
     operation_cache: HashMap<(DiagramOp, Node, Node), Node>,
@@ -98,21 +98,21 @@ impl DiagramOp {
     }
 }
 
-impl Diagrams {
-    pub(super) const fn is_exhausted(&self) -> bool {
+impl DecisionDiagrams {
+    pub(super) const fn is_work_limit_reached(&self) -> bool {
         self.steps_used > MAX_STEPS
     }
 
     /// Counts `steps` of work done outside the diagrams against the work limit. Returns whether the analysis may
     /// continue.
-    pub(super) const fn spend_steps(&mut self, steps: usize) -> bool {
+    pub(super) const fn charge_work_limit(&mut self, steps: usize) -> bool {
         self.steps_used += steps;
-        !self.is_exhausted()
+        !self.is_work_limit_reached()
     }
 
     /// Builds a diagram that maps the flows whose fields are all in `sets` to `leaf`. A set of `None` matches any value
     /// of its field.
-    pub(super) fn product(
+    pub(super) fn match_field_sets(
         &mut self,
         sets: [Option<&RangeSet>; FLOW_FIELD_COUNT],
         leaf: Node,
@@ -137,12 +137,12 @@ impl Diagrams {
 
     /// Builds the set of all flows whose source address is in `sources`.
     pub(super) fn flows_from(&mut self, sources: &RangeSet) -> Node {
-        self.product([None, None, Some(sources), None], Node::ALL)
+        self.match_field_sets([None, None, Some(sources), None], Node::ALL)
     }
 
     /// Builds the set of all flows whose destination address is in `destinations`.
     pub(super) fn flows_to(&mut self, destinations: &RangeSet) -> Node {
-        self.product([Some(destinations), None, None, None], Node::ALL)
+        self.match_field_sets([Some(destinations), None, None, None], Node::ALL)
     }
 
     /// Combines `nodes` into a diagram that maps each flow to its first leaf other than [`Node::NONE`]. For sets, this
@@ -165,13 +165,13 @@ impl Diagrams {
     }
 
     /// Restricts the diagram `function` to the flows outside `set`; all others map to [`Node::NONE`].
-    pub(super) fn without(&mut self, function: Node, set: Node) -> Node {
+    pub(super) fn restrict_to_complement(&mut self, function: Node, set: Node) -> Node {
         self.apply(DiagramOp::Without, function, set)
     }
 
     /// Builds the set of allowed flows: those that `rules` maps to an allowing rule, and those in `default` that match
     /// no rule.
-    pub(super) fn permitted(&mut self, rules: Node, default: Node) -> Node {
+    pub(super) fn allowed_flows(&mut self, rules: Node, default: Node) -> Node {
         self.apply(DiagramOp::Permitted, rules, default)
     }
 
@@ -198,7 +198,7 @@ impl Diagrams {
     }
 
     /// Splits the flow set `set` into disjoint Cartesian products, and returns the first `limit` of them.
-    pub(super) fn split_into_boxes(&self, set: Node, limit: usize) -> Vec<FlowBox> {
+    pub(super) fn split_into_boxes(&self, set: Node, limit: usize) -> Vec<FlowRanges> {
         let mut all = Vec::new();
         for (destinations, node) in self.values_by_child(set, 0) {
             for (transports, node) in self.values_by_child(node, 1) {
@@ -207,7 +207,7 @@ impl Diagrams {
                         if all.len() == limit {
                             return all;
                         }
-                        all.push(FlowBox {
+                        all.push(FlowRanges {
                             destinations: destinations.clone(),
                             transports: transports.clone(),
                             sources: sources.clone(),
@@ -244,7 +244,7 @@ impl Diagrams {
         if let Some(result) = self.operation_cache.get(&key) {
             return *result;
         }
-        if !self.spend_steps(2) {
+        if !self.charge_work_limit(2) {
             return Node::NONE;
         }
         let field_of = |node| self.branch_of(node).map_or(FLOW_FIELD_COUNT, |it| it.field);

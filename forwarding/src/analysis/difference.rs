@@ -7,7 +7,7 @@ use types::Name;
 
 use super::Analysis;
 use super::classes::lowest_value;
-use super::diagram::{Diagrams, FlowBox, Node};
+use super::diagram::{DecisionDiagrams, FlowRanges, Node};
 use super::reach::Reachability;
 use super::target::DeliveryTarget;
 
@@ -36,13 +36,13 @@ pub struct AccessChange {
     /// All source addresses of `tenant` on the ingress interface, whether or not their access changes.
     pub tenant_sources: RangeSet,
     /// Whether the tenant has senders on other interfaces too.
-    pub has_other_interfaces: bool,
+    pub is_tenant_on_other_interfaces: bool,
     /// Whether the flows go to the router or to a host, and their destination NAT.
     pub target: DeliveryTarget,
     /// The egress interfaces of the paths that open or close; empty unless only some paths change.
     pub egress: BTreeSet<Name>,
     /// The addresses and ports of the affected flows on arrival, before NAT.
-    pub flows: FlowBox,
+    pub flows: FlowRanges,
 }
 
 /// The allowed and the denied flows of one ingress interface and delivery target.
@@ -77,9 +77,9 @@ impl Analysis {
         let after = comparable_access(diagrams, new, old);
         let (old_tenants, new_tenants) = (tenant_sources_of(old), tenant_sources_of(new));
         // On an uplink, a source that moves into or out of the site changes only what counts as spoofed.
-        let left = old.inner_addresses.difference(&new.inner_addresses);
-        let moved =
-            diagrams.flows_from(&left.union(&new.inner_addresses.difference(&old.inner_addresses)));
+        let left = old.internal_addresses.difference(&new.internal_addresses);
+        let moved = diagrams
+            .flows_from(&left.union(&new.internal_addresses.difference(&old.internal_addresses)));
         let non_hosts = old.input.non_host_addresses();
         let hostless = diagrams.flows_from(&non_hosts.union(&new.input.non_host_addresses()));
         let moved = diagrams.first_match(&[moved, hostless]);
@@ -89,7 +89,8 @@ impl Analysis {
                 [&before, &after].map(|it| it.get(key).copied().unwrap_or(FlowAccess::NONE));
             let is_uplink = is_uplink(old, ingress) && is_uplink(new, ingress);
             for (kind, flows) in flows_by_change_kind(diagrams, was, is) {
-                let flows = diagrams.without(flows, if is_uplink { moved } else { hostless });
+                let flows = diagrams
+                    .restrict_to_complement(flows, if is_uplink { moved } else { hostless });
                 if flows == Node::NONE {
                     continue;
                 }
@@ -102,16 +103,17 @@ impl Analysis {
                 for (tenant, sources) in all.get(ingress).into_iter().flatten() {
                     let senders = diagrams.flows_from(sources);
                     let flows = diagrams.restrict(flows, senders);
-                    let has_other_interfaces =
+                    let is_tenant_on_other_interfaces =
                         all.values().filter(|it| it.contains_key(tenant)).count() > 1;
                     for flows in diagrams.split_into_boxes(flows, limit) {
-                        let egress = denying.map(|it| denying_egresses(diagrams, it, *key, &flows));
+                        let egress =
+                            denying.map(|it| egresses_that_deny(diagrams, it, *key, &flows));
                         changes.push(AccessChange {
                             kind,
                             ingress: (*ingress).clone(),
                             tenant: tenant.cloned(),
                             tenant_sources: sources.clone(),
-                            has_other_interfaces,
+                            is_tenant_on_other_interfaces,
                             target: *target,
                             egress: egress.unwrap_or_default(),
                             flows,
@@ -125,11 +127,11 @@ impl Analysis {
 }
 
 /// The egress interfaces on which `reach` refuses the first of `flows`.
-fn denying_egresses(
-    diagrams: &Diagrams,
+fn egresses_that_deny(
+    diagrams: &DecisionDiagrams,
     reach: &Reachability<'_>,
     (ingress, target): (&Name, DeliveryTarget),
-    flows: &FlowBox,
+    flows: &FlowRanges,
 ) -> BTreeSet<Name> {
     let sets = [
         &flows.destinations,
@@ -148,7 +150,7 @@ fn denying_egresses(
 }
 
 fn flows_by_change_kind(
-    diagrams: &mut Diagrams,
+    diagrams: &mut DecisionDiagrams,
     was: FlowAccess,
     is: FlowAccess,
 ) -> [(ChangeKind, Node); 4] {
@@ -160,7 +162,7 @@ fn flows_by_change_kind(
         (ChangeKind::GainsOtherPaths, was_partial, is_partial),
         (ChangeKind::LosesSomePaths, is_partial, was_partial),
     ]
-    .map(|(kind, flows, except)| (kind, diagrams.without(flows, except)))
+    .map(|(kind, flows, except)| (kind, diagrams.restrict_to_complement(flows, except)))
 }
 
 /// The allowed and denied flows of `reach` by ingress interface and target, for a comparison with `other`.
@@ -168,19 +170,21 @@ fn flows_by_change_kind(
 /// A destination is left out if it is a host in `reach` but the router's own in `other`, or external in `reach` but
 /// internal in `other`: it then names another machine.
 fn comparable_access<'a>(
-    diagrams: &mut Diagrams,
+    diagrams: &mut DecisionDiagrams,
     reach: &Reachability<'a>,
     other: &Reachability<'_>,
 ) -> BTreeMap<(&'a Name, DeliveryTarget), FlowAccess> {
     let hostless = other.input.non_host_addresses();
-    let internal = other.inner_addresses.difference(&reach.inner_addresses);
+    let internal = other
+        .internal_addresses
+        .difference(&reach.internal_addresses);
     let left_out = diagrams.flows_to(&internal.union(&hostless));
     let mut parts = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
     for (sender, region) in reach.regions().filter(|(_, it)| it.outcome.is_deliverable) {
         let key = (&sender.interface.plan.name, region.outcome.target);
         let (allowed, denied) = parts.entry(key).or_default();
         allowed.push(region.allowed);
-        denied.push(diagrams.without(region.flows, region.allowed));
+        denied.push(diagrams.restrict_to_complement(region.flows, region.allowed));
     }
     let union = |(key, (allowed, denied)): ((_, DeliveryTarget), (Vec<_>, Vec<_>))| {
         let left_out = if key.1 == DeliveryTarget::UNTRANSLATED {
@@ -190,7 +194,7 @@ fn comparable_access<'a>(
         };
         let [allowed, denied] = [allowed, denied].map(|parts| {
             let flows = diagrams.first_match(&parts);
-            diagrams.without(flows, left_out)
+            diagrams.restrict_to_complement(flows, left_out)
         });
         (key, FlowAccess { allowed, denied })
     };

@@ -5,16 +5,17 @@ use std::net::IpAddr;
 
 use session::Route;
 use session::policy::{
-    Action, FirewallRule, RangeSet, Service, Transport, address_key, protocol_keys, transport_key,
+    Action, FirewallRule, RangeSet, Service, Transport, address_key, protocol_key_range,
+    transport_key,
 };
 use types::{DropReason, Endpoint, FlowKey, Name};
 
 use super::assertion::example_flow;
 use super::classes::{
-    DestinationClass, SenderClass, family_addresses, lowest_value, service_routes,
+    DestinationClass, SenderClass, all_addresses_of_family, lowest_value, service_routes,
     split_transport_key,
 };
-use super::diagram::FlowBox;
+use super::diagram::FlowRanges;
 use super::reach::Reachability;
 use super::target::{DeliveryTarget, Translation};
 use super::{Analysis, AnalysisInput};
@@ -104,7 +105,7 @@ impl<'a> ServiceObservations<'a> {
         destination: &DestinationClass<'a>,
     ) {
         let mut denying: Vec<_> = destination.services.iter().collect();
-        denying.retain(|it| denying_entries(it.service).next().is_some());
+        denying.retain(|it| deny_entry_positions(it.service).next().is_some());
         for (transports, matched) in &destination.transport_groups {
             let Some(matched) = matched else {
                 continue;
@@ -142,7 +143,7 @@ impl<'a> ServiceObservations<'a> {
         (key, delivery): (&FlowKey, &Delivery<'a>),
         is_open: bool,
     ) {
-        let Some(matched) = delivery.selection.service else {
+        let Some(matched) = delivery.classification.service else {
             return;
         };
         let used = self.usage_of(matched.service);
@@ -177,17 +178,17 @@ impl<'a> ServiceObservations<'a> {
 
 /// The positions of the access-policy entries of `service` that deny explicitly. The default entry counts if no entry
 /// allows anything.
-fn denying_entries(service: &Service) -> impl Iterator<Item = usize> {
+fn deny_entry_positions(service: &Service) -> impl Iterator<Item = usize> {
     let is_closed = service.rules.iter().all(|it| !it.allows);
     let entries = service.access.rules().len();
-    (0..entries + usize::from(is_closed)).filter(|it| !service.access.allows(*it))
+    (0..entries + usize::from(is_closed)).filter(|it| !service.access.is_allow_rule(*it))
 }
 
 impl Analysis {
     /// Finds likely mistakes in the firewall rules and services of the analysed node.
     pub fn findings(&mut self, reach: &Reachability<'_>) -> BTreeSet<PolicyFinding> {
         let mut all = self.unused_rules(reach);
-        all.extend(self.missed_port_forwards(reach));
+        all.extend(self.rules_that_miss_port_forwards(reach));
         let mut tenants = BTreeMap::<_, RangeSet>::new();
         for sender in &reach.senders {
             let sources = tenants.entry(sender.tenant).or_default();
@@ -215,7 +216,7 @@ impl Analysis {
         }
         for (narrow, wide, is_about_ports) in overlaps {
             if let (Some(narrow), Some(wide)) = (services.get(narrow), services.get(wide))
-                && self.diagrams.spend_steps(
+                && self.diagrams.charge_work_limit(
                     tenants.len() * (narrow.service.rules.len() + wide.service.rules.len()),
                 )
             {
@@ -254,7 +255,7 @@ impl Analysis {
         findings
     }
 
-    fn missed_port_forwards(&mut self, reach: &Reachability<'_>) -> Vec<PolicyFinding> {
+    fn rules_that_miss_port_forwards(&mut self, reach: &Reachability<'_>) -> Vec<PolicyFinding> {
         let (decider, mut findings) = (reach.input.decider(), Vec::new());
         let rules = decider.policy().firewall().rules().iter();
         let rules = rules.filter(|it| {
@@ -269,14 +270,15 @@ impl Analysis {
             else {
                 continue;
             };
-            if !decider.is_uplink(ingress) || !self.diagrams.spend_steps(rules.len() / 8) {
+            if !decider.is_uplink(ingress) || !self.diagrams.charge_work_limit(rules.len() / 8) {
                 continue;
             }
             let applies = |it: &FirewallRule| it.conditions.matches_sender(ingress, sender.tenant);
             let diagrams = &self.diagrams;
             for flows in diagrams.split_into_boxes(region.allowed, MAX_EXPLAINED_RULES) {
                 for (rule, transports) in rules.iter().filter(|(it, _)| applies(it)) {
-                    let target = missed_target((rule, transports), &flows, (address, port));
+                    let target =
+                        unmatched_forward_target((rule, transports), &flows, (address, port));
                     findings.extend(target.map(|target| PolicyFinding::RuleMissesPortForward {
                         rule: rule.number,
                         target,
@@ -295,7 +297,7 @@ impl Analysis {
     ) -> Option<usize> {
         reach.regions().find_map(|(sender, region)| {
             let conditions = (&rule.conditions, region.outcome.target);
-            let flows = region.matching_flows(&mut self.diagrams, sender, conditions);
+            let flows = region.matching_flows_diagram(&mut self.diagrams, sender, conditions);
             let flow = example_flow(&self.diagrams, flows)?;
             self.diagrams.evaluate(region.rules, flow).rule_position()
         })
@@ -304,16 +306,16 @@ impl Analysis {
 
 /// Checks whether `rule` names the port-forwarded `flows` by their public port and their public or translated address,
 /// yet does not match them. If so, returns their translated destination.
-fn missed_target(
+fn unmatched_forward_target(
     (rule, transports): (&FirewallRule, &RangeSet),
-    flows: &FlowBox,
+    flows: &FlowRanges,
     (address, port): (IpAddr, Option<u16>),
 ) -> Option<Endpoint> {
     let (protocol, public_port) =
         split_transport_key(lowest_value(&transports.intersection(&flows.transports))?);
     let target = Endpoint::new(address, port.unwrap_or(public_port));
     let destination = &rule.conditions.destination;
-    let all_ports = RangeSet::from(protocol_keys(protocol));
+    let all_ports = RangeSet::from(protocol_key_range(protocol));
     let names_ports = !all_ports.difference(transports).is_empty();
     let is_missed = if destination.matches(address_key(address)) {
         !transports.contains(transport_key(protocol, target.port))
@@ -329,7 +331,7 @@ impl ServiceUse<'_> {
     fn sources_in_families(&self, sources: &RangeSet) -> RangeSet {
         match self.families {
             (true, true) => sources.clone(),
-            (is_ipv4, _) => sources.intersection(&family_addresses(is_ipv4)),
+            (is_ipv4, _) => sources.intersection(&all_addresses_of_family(is_ipv4)),
         }
     }
 
@@ -385,7 +387,7 @@ impl ServiceUse<'_> {
             let sources = self.sources_in_families(sources);
             let parts = access.sources_per_rule(*tenant);
             let denied = wider.access.sources_per_rule(*tenant);
-            let position = denying_entries(wider).find(|position| {
+            let position = deny_entry_positions(wider).find(|position| {
                 let Some(denied) = denied.get(*position).map(|it| it.intersection(&sources)) else {
                     return false;
                 };
@@ -393,7 +395,7 @@ impl ServiceUse<'_> {
                 let is_intended =
                     |it| !is_about_ports && access.rules().get(it).map(specificity) >= least;
                 parts.iter().enumerate().any(|(it, part)| {
-                    access.allows(it) && !is_intended(it) && part.intersects(&denied)
+                    access.is_allow_rule(it) && !is_intended(it) && part.intersects(&denied)
                 })
             })?;
             Some(PolicyFinding::OverriddenDenial {

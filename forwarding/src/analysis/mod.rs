@@ -25,7 +25,7 @@ use crate::pipeline::Decider;
 
 pub use assertion::{AssertionResult, Counterexample, Expectation};
 pub use describe::FlowFormatter;
-pub use diagram::FlowBox;
+pub use diagram::FlowRanges;
 pub use difference::{AccessChange, ChangeKind};
 pub use findings::PolicyFinding;
 pub use reach::Reachability;
@@ -62,7 +62,7 @@ pub struct LocalService {
     pub interfaces: RangeSet,
     /// Whether later services may use this service's ports on the interfaces on which it is not offered. If not, the
     /// ports are closed there.
-    pub frees_ports_elsewhere: bool,
+    pub allows_port_reuse_on_other_interfaces: bool,
     /// The senders that may use the service if no firewall rule matches.
     pub access: Access,
 }
@@ -70,7 +70,7 @@ pub struct LocalService {
 /// The decision diagrams shared by all configurations that are analysed or compared together.
 #[derive(Debug, Default)]
 pub struct Analysis {
-    diagrams: diagram::Diagrams,
+    diagrams: diagram::DecisionDiagrams,
 }
 
 impl AnalysisInput {
@@ -85,7 +85,7 @@ impl AnalysisInput {
 impl Analysis {
     /// Whether the analysis has reached its limit on time and memory. If so, the results since this last returned false
     /// are incomplete.
-    pub const fn is_exhausted(&self) -> bool {
-        self.diagrams.is_exhausted()
+    pub const fn is_work_limit_reached(&self) -> bool {
+        self.diagrams.is_work_limit_reached()
     }
 }

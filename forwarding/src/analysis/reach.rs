@@ -6,12 +6,12 @@ use std::net::IpAddr;
 use ahash::HashMap;
 use session::Route;
 use session::policy::{
-    Access, Action, Classification, Egress, Range, RangeSet, interface_key, protocol_keys,
+    Access, Action, Classification, Egress, Range, RangeSet, interface_key, protocol_key_range,
 };
 use types::{DropReason, FlowKey, Giid, Hop, Name, Protocol};
 
 use super::classes::{DestinationClass, SenderClass, flow_key, lowest_value, service_routes};
-use super::diagram::{Diagrams, Node};
+use super::diagram::{DecisionDiagrams, Node};
 use super::findings::ServiceObservations;
 use super::target::{DeliveryTarget, Translation};
 use super::{Analysis, AnalysisInput, LocalService};
@@ -27,7 +27,7 @@ pub struct Reachability<'a> {
     pub(super) input: &'a AnalysisInput,
     pub(super) senders: Vec<SenderClass<'a>>,
     /// The addresses that are routed to internal networks.
-    pub(super) inner_addresses: RangeSet,
+    pub(super) internal_addresses: RangeSet,
     /// All flows, grouped by sender class and outcome. A flow with several paths is in several regions.
     pub(super) regions: Vec<FlowRegion>,
     pub(super) observations: ServiceObservations<'a>,
@@ -63,7 +63,7 @@ type RangesByOutcome = BTreeMap<RoutingOutcome, BTreeMap<RangeSet, Vec<Range>>>;
 
 struct RegionBuilder<'a, 'd> {
     input: &'a AnalysisInput,
-    diagrams: &'d mut Diagrams,
+    diagrams: &'d mut DecisionDiagrams,
     has_egress_conditions: bool,
     local_services: BTreeMap<IpAddr, Vec<&'a LocalService>>,
     /// A cache of the flows that an access policy allows, keyed by a pointer to the policy and by tenant.
@@ -97,7 +97,7 @@ impl Analysis {
             let destination = input.destination_class(class);
             let steps =
                 destination.services.len() + senders.len() * destination.transport_groups.len();
-            if !builder.diagrams.spend_steps(STEPS_PER_CLASS * steps) {
+            if !builder.diagrams.charge_work_limit(STEPS_PER_CLASS * steps) {
                 break;
             }
             builder.observations.record_destination(input, &destination);
@@ -113,7 +113,7 @@ impl Analysis {
         }
         Reachability {
             input,
-            inner_addresses: input.inner_addresses(),
+            internal_addresses: input.internal_addresses(),
             senders,
             regions,
             observations: builder.observations,
@@ -165,7 +165,7 @@ impl<'a> RegionBuilder<'a, '_> {
     /// Every path that the flow `key` can take.
     fn deliveries(&self, selection: Classification<'a>, key: &FlowKey) -> Vec<Delivery<'a>> {
         let decider = self.input.decider();
-        let inside = decider.service_key(key);
+        let inside = decider.key_for_service_match(key);
         let configured = decider.all_egresses(selection, &inside);
         let mut egresses: Vec<_> = configured.into_iter().map(Some).collect();
         let follows_fib = selection.service.is_none_or(|it| {
@@ -222,7 +222,7 @@ impl<'a> RegionBuilder<'a, '_> {
     ) -> Option<RoutingOutcome> {
         let decider = self.input.decider();
         let path = if delivery.is_to_peer() {
-            let back = decider.reverse_hop(sender.interface, key).map(drop);
+            let back = decider.strict_rpf_hop(sender.interface, key).map(drop);
             if back.is_err() && !sender.needs_learned_route {
                 back
             } else if key.protocol.is_portless() {
@@ -239,11 +239,15 @@ impl<'a> RegionBuilder<'a, '_> {
         if path == Err(DropReason::MartianSource) {
             return None;
         }
-        let inside = decider.service_key(key).dst;
+        let inside = decider.key_for_service_match(key).dst;
         let translated = delivery.egress.map_or(inside, |it| it.destination);
         let address = if translated.ip != inside.ip {
             Translation::Fixed(translated.ip)
-        } else if let Some(it) = decider.policy().nat().mapping_of(key.dst.ip) {
+        } else if let Some(it) = decider
+            .policy()
+            .nat()
+            .mapping_for_public_address(key.dst.ip)
+        {
             Translation::Mapped {
                 remote: it.public_prefix,
                 local: it.inside_prefix,
@@ -285,7 +289,7 @@ impl<'a> RegionBuilder<'a, '_> {
         let services = self.local_services.get(&address).cloned();
         for service in services.unwrap_or_default() {
             let is_offered = service.interfaces.contains(ingress);
-            if is_offered || !service.frees_ports_elsewhere {
+            if is_offered || !service.allows_port_reuse_on_other_interfaces {
                 let default =
                     is_offered.then(|| self.allowed_flows(&service.access, sender.tenant));
                 let taken = transports.intersection(&service.transports);
@@ -295,9 +299,12 @@ impl<'a> RegionBuilder<'a, '_> {
         }
         let home = self.input.topology.interface(own.port);
         if own.kind == AddressKind::Local || home.is_some_and(|it| it.plan.accept_mode) {
-            let icmp = [Protocol::ICMP, Protocol::ICMPV6].map(protocol_keys);
+            let icmp = [Protocol::ICMP, Protocol::ICMPV6].map(protocol_key_range);
             let ping = icmp.into_iter().collect();
-            let exposure = self.input.decider().check_exposure(sender.interface, own);
+            let exposure = self
+                .input
+                .decider()
+                .check_default_local_access(sender.interface, own);
             let default = exposure.map_or(Node::NONE, |()| Node::ALL);
             add(outcome(Some(default)), &transports.intersection(&ping));
             transports = transports.difference(&ping);
@@ -311,7 +318,7 @@ impl<'a> RegionBuilder<'a, '_> {
         *entry.or_insert_with(|| {
             let parts = access.sources_per_rule(tenant);
             let numbered = parts.iter().enumerate();
-            let allowed = numbered.filter(|(position, _)| access.allows(*position));
+            let allowed = numbered.filter(|(position, _)| access.is_allow_rule(*position));
             self.diagrams
                 .flows_from(&allowed.flat_map(|(_, it)| it.ranges()).copied().collect())
         })
@@ -333,7 +340,7 @@ impl<'a> RegionBuilder<'a, '_> {
             let boxes = by_transport.into_iter().map(|(transports, destinations)| {
                 let destinations: RangeSet = destinations.into_iter().collect();
                 let sets = [&destinations, &transports, &sender.sources, &ports];
-                self.diagrams.product(sets.map(Some), Node::ALL)
+                self.diagrams.match_field_sets(sets.map(Some), Node::ALL)
             });
             let boxes: Vec<_> = boxes.collect();
             let flows = self.diagrams.first_match(&boxes);
@@ -342,7 +349,7 @@ impl<'a> RegionBuilder<'a, '_> {
             let allowed = if outcome.is_deliverable {
                 let matched = self.diagrams.restrict(rules, flows);
                 let default = self.diagrams.restrict(flows, outcome.allowed_by_default);
-                self.diagrams.permitted(matched, default)
+                self.diagrams.allowed_flows(matched, default)
             } else {
                 Node::NONE
             };
@@ -364,7 +371,7 @@ impl<'a> RegionBuilder<'a, '_> {
         (target, egress): (DeliveryTarget, Option<Giid>),
     ) -> Node {
         let all = self.input.decider().policy().firewall().rules();
-        if !self.diagrams.spend_steps(all.len() / 16) {
+        if !self.diagrams.charge_work_limit(all.len() / 16) {
             return Node::NONE;
         }
         let applicable = all.iter().enumerate().filter(|(_, rule)| {
@@ -377,7 +384,7 @@ impl<'a> RegionBuilder<'a, '_> {
         *entry.or_insert_with(|| {
             let nodes = applicable.map(|(position, rule)| {
                 let leaf = Node::rule_leaf(position, rule.action == Action::Allow);
-                target.matching_flows(self.diagrams, &rule.conditions, leaf)
+                target.matching_flows_diagram(self.diagrams, &rule.conditions, leaf)
             });
             let nodes: Vec<_> = nodes.collect();
             self.diagrams.first_match(&nodes)
@@ -395,19 +402,19 @@ impl<'a> Reachability<'a> {
 
 impl FlowRegion {
     /// The flows of this region that meet `conditions`, with their destination translated as for the target `view`.
-    pub(super) fn matching_flows(
+    pub(super) fn matching_flows_diagram(
         &self,
-        diagrams: &mut Diagrams,
+        diagrams: &mut DecisionDiagrams,
         sender: &SenderClass<'_>,
         (conditions, view): (&session::policy::FlowMatch, DeliveryTarget),
     ) -> Node {
         let egress = interface_key(self.outcome.egress);
         let applies = conditions.matches_sender(sender.interface.plan.giid, sender.tenant)
             && conditions.egress.matches(egress);
-        if !applies || !diagrams.spend_steps(STEPS_PER_CLASS) {
+        if !applies || !diagrams.charge_work_limit(STEPS_PER_CLASS) {
             return Node::NONE;
         }
-        let matching = view.matching_flows(diagrams, conditions, Node::ALL);
+        let matching = view.matching_flows_diagram(diagrams, conditions, Node::ALL);
         diagrams.restrict(self.flows, matching)
     }
 }

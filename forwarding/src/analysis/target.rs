@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use session::policy::{FlowMatch, RangeSet, address_key, protocol_keys, transport_key};
+use session::policy::{FlowMatch, RangeSet, address_key, protocol_key_range, transport_key};
 use types::Protocol;
 
-use super::diagram::{Diagrams, Node};
+use super::diagram::{DecisionDiagrams, Node};
 
 /// Whether a flow is delivered to a host or to the router itself, and its destination NAT.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
@@ -39,9 +39,9 @@ impl DeliveryTarget {
 
     /// Builds a diagram that maps flows to `leaf` if their addresses and ports meet `conditions` after this target's
     /// destination NAT.
-    pub(super) fn matching_flows(
+    pub(super) fn matching_flows_diagram(
         self,
-        diagrams: &mut Diagrams,
+        diagrams: &mut DecisionDiagrams,
         conditions: &FlowMatch,
         leaf: Node,
     ) -> Node {
@@ -55,7 +55,7 @@ impl DeliveryTarget {
         }
         let (sources, ports) = (conditions.source.to_set(), conditions.source_port.to_set());
         let sets = [&destinations, &transports, &sources, &ports];
-        diagrams.product(sets.map(Some), leaf)
+        diagrams.match_field_sets(sets.map(Some), leaf)
     }
 }
 
@@ -83,6 +83,6 @@ fn transports_before_nat(translated: &RangeSet, port: u16) -> RangeSet {
     let matching = ported
         .into_iter()
         .filter(|it| translated.contains(transport_key(*it, port)));
-    let others = translated.difference(&ported.map(protocol_keys).into_iter().collect());
-    others.union(&matching.map(protocol_keys).collect())
+    let others = translated.difference(&ported.map(protocol_key_range).into_iter().collect());
+    others.union(&matching.map(protocol_key_range).collect())
 }

@@ -160,12 +160,12 @@ impl CaptureCollector {
             Some(kernel) if options.interface.is_none() => {
                 kernel.start(&options.filter.encode(), None, options.snap_length)
             }
-            Some(_) | None => self.follow_interface(),
+            Some(_) | None => self.restart_if_interface_moved(),
         }
     }
 
     /// Restarts the fast-path capture if a commit has moved the captured interface to another device slot.
-    fn follow_interface(&mut self) -> Result<(), LoadError> {
+    fn restart_if_interface_moved(&mut self) -> Result<(), LoadError> {
         let (options, shared) = (&self.tap.options, &self.context.shared);
         let device_slot = |it| shared.fast_path()?.device_slot(it);
         let slot = options.interface.and_then(device_slot);
@@ -183,13 +183,13 @@ impl CaptureCollector {
     fn run(mut self) {
         while self.file.end.is_none() {
             thread::sleep(POLL_INTERVAL);
-            if let Err(error) = self.follow_interface() {
+            if let Err(error) = self.restart_if_interface_moved() {
                 tracing::warn!(%error, "cannot capture in the fast path");
             }
-            let (end, unread) = self.check_end();
+            let (end, unread) = self.end_reason_and_unread_bytes();
             let until_ns = end.map_or(now_ns().saturating_sub(REORDER_DELAY_NS), |_| u64::MAX);
             self.read_fast_path();
-            self.tap.drain().for_each(|it| self.file.stage(it));
+            self.tap.drain().for_each(|it| self.file.buffer_frame(it));
             let name = |giid| interface_name(&self.context, giid);
             let data = self.file.flush(until_ns, unread, name);
             self.file.end = self.file.end.or(end);
@@ -207,7 +207,7 @@ impl CaptureCollector {
     }
 
     /// Why the capture must end now, if it must, and the number of unread output bytes.
-    fn check_end(&self) -> (Option<CaptureEnd>, usize) {
+    fn end_reason_and_unread_bytes(&self) -> (Option<CaptureEnd>, usize) {
         let (now, output) = (self.context.factory.clock.now(), self.output.lock());
         let end = if output.is_stopping || now.saturating_since(output.read_at) > UNREAD_TIMEOUT {
             Some(CaptureEnd::Stopped)
@@ -228,12 +228,13 @@ impl CaptureCollector {
             if sample.is_unfiltered && !self.tap.options.filter.matches(sample.frame) {
                 return;
             }
-            let find = || fast_path.interface_at(sample.slot);
-            let Some(interface) = *interfaces.entry(sample.slot).or_insert_with(find) else {
+            let find = || fast_path.interface_in_slot(sample.interface_slot);
+            let Some(interface) = *interfaces.entry(sample.interface_slot).or_insert_with(find)
+            else {
                 self.file.lost += 1;
                 return;
             };
-            self.file.stage(CapturedFrame {
+            self.file.buffer_frame(CapturedFrame {
                 time_ns: sample.time_ns,
                 interface,
                 direction: if sample.is_outbound {
@@ -242,7 +243,7 @@ impl CaptureCollector {
                     Direction::Inbound
                 },
                 annotation: FrameAnnotation::FastPath(if sample.is_tc { "tc" } else { "xdp" }),
-                original_length: sample.length,
+                original_length: sample.original_length,
                 frame: self.tap.truncate(sample.frame).to_vec(),
             });
         });

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use runtime::{MailboxSender, watch};
 use tokio::sync::{Mutex, RwLock};
-use types::{DropReason, Giid, GroupFences, Instant};
+use types::{DropReason, Giid, GroupEpochGates, Instant};
 
 use crate::control::devices::RunningPlan;
 use crate::control::workers::{SpawnRequest, WorkerFactory, WorkerPool};
@@ -25,7 +25,7 @@ pub(crate) struct Context {
     pub(crate) factory: WorkerFactory,
     pub(crate) spawn_requests: MailboxSender<SpawnRequest>,
     pub(crate) neighbors: MailboxSender<NeighborMessage>,
-    pub(crate) gates: GroupFences,
+    pub(crate) epoch_fences: GroupEpochGates,
     pub(crate) devices: Box<dyn Devices>,
     pub(crate) running_plan: ArcSwap<RunningPlan>,
     /// Notifies subscribers of each change of `running_plan`.

@@ -64,7 +64,7 @@ impl PreparedDevices {
     }
 
     /// The first interface that is in service in `before` and would not be in `plan`, with the reason.
-    pub(crate) fn first_lost_interface(
+    pub(crate) fn first_interface_losing_service(
         &self,
         plan: &Plan,
         before: &RunningPlan,

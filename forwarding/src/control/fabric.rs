@@ -30,7 +30,9 @@ impl FabricHandle<'_> {
     /// single redundancy group, where the fabric is idle unless one node uses the other's link.
     pub fn last_working_at(self) -> Instant {
         let channel = self.0.shared.fabric.channel.get();
-        let nanos = channel.map_or(0, |channel| channel.last_two_way_ns.load(Ordering::Relaxed));
+        let nanos = channel.map_or(0, |channel| {
+            channel.last_bidirectional_at_ns.load(Ordering::Relaxed)
+        });
         Instant::from_nanos(nanos)
     }
 
@@ -52,13 +54,13 @@ impl FabricHandle<'_> {
     }
 
     /// Sets the interfaces that pass no traffic although they have a carrier. The fabric treats their links as down.
-    pub fn set_isolated(self, interfaces: Vec<Giid>) {
-        *self.0.shared.fabric.isolated.lock() = interfaces;
+    pub fn set_isolated_interfaces(self, interfaces: Vec<Giid>) {
+        *self.0.shared.fabric.isolated_interfaces.lock() = interfaces;
     }
 
     /// Sets the interfaces on which the standby peer's link is known to work. Sessions that leave by them may be
     /// offered to the peer.
-    pub fn set_peer_verified(self, interfaces: Vec<Giid>) {
+    pub fn set_peer_verified_interfaces(self, interfaces: Vec<Giid>) {
         *self.0.shared.peer_verified_interfaces.lock() = interfaces;
     }
 

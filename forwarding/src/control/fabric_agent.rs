@@ -10,7 +10,7 @@ use std::time::Duration;
 use ahash::HashMap;
 use runtime::Shutdown;
 use types::{DropReason, ForwardingState, Giid, Instant, PerGroup, VlanId};
-use wire::fabric::{LinkSharing, Message, OFFLOAD_LEN, RelayReason, ReplayWindow};
+use wire::fabric::{InterfaceSharing, Message, OFFLOAD_HEADER_LEN, RelayReason, ReplayWindow};
 use wire::{arp, build, ndp};
 
 use crate::control::context::Context;
@@ -39,7 +39,7 @@ pub(super) struct FabricAgent {
     /// Tracks the sequence numbers of the peer's messages, to reject duplicates.
     replay_window: ReplayWindow,
     /// The links that the peer last requested and offered, and when that message arrived.
-    peer_sharing: Option<(LinkSharing, Instant)>,
+    peer_sharing: Option<(InterfaceSharing, Instant)>,
     link_selector: LinkSelector,
     /// Whether the last keepalive to the peer requested or offered a link, so that an empty one must follow to withdraw
     /// it.
@@ -145,7 +145,7 @@ impl FabricAgent {
     fn handle_message(&mut self, message: Message<'_>, index: usize, channel: &PeerChannel) {
         let now = self.now();
         match message {
-            Message::LinkSharing {
+            Message::InterfaceSharing {
                 links,
                 receives_peer,
             } => {
@@ -169,10 +169,10 @@ impl FabricAgent {
     fn relay_frame(
         &mut self,
         (reason, interface): (RelayReason, Giid),
-        (frame, offload): (&[u8], [u8; OFFLOAD_LEN]),
+        (frame, offload): (&[u8], [u8; OFFLOAD_HEADER_LEN]),
         now: Instant,
     ) {
-        let offload = VnetHeader::from_peer(offload).offload();
+        let offload = VnetHeader::decode_from_peer(offload).offload();
         let stage = match (reason, self.serving_peer.get(&interface)) {
             (RelayReason::SessionOwner, _) => PipelineStage::FromPeer,
             (RelayReason::SharedLink, Some(&(device, vlan))) => {
@@ -219,7 +219,7 @@ impl FabricAgent {
     /// peer.
     fn poll_links(&mut self, channel: &PeerChannel, now: Instant) {
         let live = self.context.running_plan.load_full();
-        let roles = self.context.gates.forwarding_states();
+        let roles = self.context.epoch_fences.forwarding_states();
         if channel.needs_announcement.swap(false, Ordering::AcqRel) {
             self.polls_via_peer.values_mut().for_each(|it| *it = 0);
         }
@@ -233,8 +233,8 @@ impl FabricAgent {
             fast_path.refresh(&shared.neighbors.load(), &shared.fabric);
         }
         // With several groups, keep sending, so that both nodes always know whether the fabric works.
-        let is_silent =
-            sharing == LinkSharing::default() && !self.context.gates.has_multiple_groups();
+        let is_silent = sharing == InterfaceSharing::default()
+            && !self.context.epoch_fences.has_multiple_groups();
         if !is_silent || self.has_advertised_links {
             self.link_selector
                 .send_keepalives(channel, &sharing, &mut self.datagram, now);
@@ -257,7 +257,7 @@ impl FabricAgent {
         live: &RunningPlan,
         roles: &PerGroup<ForwardingState>,
         now: Instant,
-    ) -> LinkSharing {
+    ) -> InterfaceSharing {
         let peer_links = self.peer_sharing.as_ref();
         let peer_links = peer_links.filter(|(_, at)| now.saturating_since(*at) < HOLD_TIME);
         let peer_links = peer_links.map(|it| it.0.clone()).unwrap_or_default();
@@ -268,14 +268,17 @@ impl FabricAgent {
         // The configuration may have changed.
         self.serving_peer.retain(|id, _| is_shared(id));
         self.polls_via_peer.retain(|id, _| is_shared(id));
-        self.context.shared.fabric.reset_unshared(is_shared);
-        let has_multiple_groups = self.context.gates.has_multiple_groups();
+        self.context
+            .shared
+            .fabric
+            .reset_unshared_interfaces(is_shared);
+        let has_multiple_groups = self.context.epoch_fences.has_multiple_groups();
         let groups = match (has_multiple_groups, roles.is_any_active()) {
             (false, _) => GroupActivity::SingleGroup,
             (true, false) => GroupActivity::ActiveForNone,
             (true, true) => GroupActivity::ActiveForSome,
         };
-        let (mut sharing, mut carriers) = (LinkSharing::default(), HashMap::default());
+        let (mut sharing, mut carriers) = (InterfaceSharing::default(), HashMap::default());
         for (interface, device) in live.topology.interfaces.iter().zip(&live.prepared.devices) {
             let id = interface.plan.giid;
             if !interface.plan.shared {
@@ -286,7 +289,12 @@ impl FabricAgent {
             let context = &self.context;
             let has_link = is_of_interest
                 && *device != Device::NONE
-                && !context.shared.fabric.isolated.lock().contains(&id)
+                && !context
+                    .shared
+                    .fabric
+                    .isolated_interfaces
+                    .lock()
+                    .contains(&id)
                 && *carriers
                     .entry(device.ifindex)
                     .or_insert_with(|| context.devices.link_state(&interface.plan).oper_up);
@@ -323,7 +331,8 @@ impl FabricAgent {
         inputs: NegotiationInputs,
     ) -> LinkUsage {
         let (id, wanted) = (interface.plan.giid, inputs.decide());
-        let is_refused = wanted.is_offered_to_peer() && !self.open_for_peer(interface, device);
+        let is_refused =
+            wanted.is_offered_to_peer() && !self.open_device_for_peer(interface, device);
         let usage = if is_refused { LinkUsage::Local } else { wanted };
         if !wanted.is_offered_to_peer() {
             self.serving_peer.remove(&id);
@@ -348,7 +357,7 @@ impl FabricAgent {
     }
 
     /// Opens the interface's device for the peer's frames, and returns whether that succeeded.
-    fn open_for_peer(&mut self, interface: &Interface, device: Device) -> bool {
+    fn open_device_for_peer(&mut self, interface: &Interface, device: Device) -> bool {
         let id = interface.plan.giid;
         self.serving_peer
             .insert(id, (device.ifindex, interface.plan.vlan));

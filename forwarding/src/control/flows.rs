@@ -20,7 +20,7 @@ use crate::worker::command::Command;
 const DELETIONS_PER_COMMAND: usize = 256;
 /// The delays between the retries of a trace while its next hop is being resolved. Together they cover the three
 /// solicitations of RFC 4861 §7.2.2.
-const RESOLUTION_PAUSES_MS: [u64; 7] = [5, 20, 75, 400, 600, 1_000, 900];
+const TRACE_RETRY_DELAYS_MS: [u64; 7] = [5, 20, 75, 400, 600, 1_000, 900];
 
 /// Traces flows, deletes sessions, and reads hit counts, recent drops and session records.
 #[derive(Clone, Copy)]
@@ -31,7 +31,7 @@ impl FlowsHandle<'_> {
     /// next hop.
     pub async fn trace(self, query: &TraceQuery) -> Result<Trace, Stopped> {
         let is_resolving = |it: &Trace| matches!(it.next_hop, Some((_, NextHopState::Resolving)));
-        let mut pauses = RESOLUTION_PAUSES_MS.into_iter();
+        let mut pauses = TRACE_RETRY_DELAYS_MS.into_iter();
         loop {
             let trace = self.trace_on_workers(query).await?;
             match (trace, pauses.next()) {
@@ -70,7 +70,7 @@ impl FlowsHandle<'_> {
                 let command = |reply| Command::DeleteSessions(chunk.to_vec(), reply);
                 let part = worker.request(command).await?;
                 total.deleted += part.deleted;
-                total.replicas.extend(part.replicas);
+                total.owned_by_peer.extend(part.owned_by_peer);
             }
         }
         Ok(total)
@@ -82,7 +82,7 @@ impl FlowsHandle<'_> {
     }
 
     /// The hit counts of policy rules and tenants, summed over all workers.
-    pub fn hits(self) -> PolicyHits {
+    pub fn policy_hits(self) -> PolicyHits {
         let mut total = PolicyHits::default();
         for counters in self.0.pool.load().counters() {
             let copy = counters.flow_log.lock().hits.clone();
@@ -95,7 +95,7 @@ impl FlowsHandle<'_> {
     pub fn take_rule_log(self) -> RuleLog {
         let mut all = RuleLog::default();
         for counters in self.0.pool.load().counters() {
-            all.take_from(&mut counters.flow_log.lock().rules);
+            all.move_events_from(&mut counters.flow_log.lock().rules);
         }
         all
     }
@@ -118,7 +118,7 @@ impl FlowsHandle<'_> {
     }
 
     /// Sets which session records the workers produce for export.
-    pub fn select_records(self, selection: RecordSelection) {
+    pub fn set_record_selection(self, selection: RecordSelection) {
         self.0.shared.record_selection.store(Arc::new(selection));
     }
 

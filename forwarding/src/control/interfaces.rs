@@ -51,8 +51,8 @@ impl InterfacesHandle<'_> {
                     receive_backend,
                     backend_reason,
                     fast_path: self.0.shared.fast_path_state(interface.plan.giid),
-                    tc_reason: fast_path
-                        .map(|it| it.tc_reason(plan.giid))
+                    tc_fallback_reason: fast_path
+                        .map(|it| it.tc_fallback_reason(plan.giid))
                         .unwrap_or_default(),
                     traffic: self.traffic(plan.giid, counters),
                 }
@@ -80,7 +80,7 @@ impl InterfacesHandle<'_> {
     }
 
     /// Interfaces that are out of service, each with the reason.
-    pub fn out_of_service(self) -> Vec<String> {
+    pub fn out_of_service_reasons(self) -> Vec<String> {
         let live = self.0.running_plan.load();
         let interfaces = live.topology.interfaces.iter();
         let out = interfaces.filter_map(|interface| {
@@ -92,7 +92,11 @@ impl InterfacesHandle<'_> {
 
     fn role(self, interface: &InterfacePlan) -> InterfaceRole {
         let usage = self.0.shared.fabric.usage(interface.giid);
-        let role = self.0.gates.for_group(interface.group).active_epoch();
+        let role = self
+            .0
+            .epoch_fences
+            .for_group(interface.group)
+            .active_epoch();
         match (interface.shared, role, usage) {
             (false, _, _) => InterfaceRole::Unshared,
             (true, Some(_), LinkUsage::ViaPeer) => InterfaceRole::ViaPeer,

@@ -21,7 +21,7 @@ impl NatPortsHandle<'_> {
     }
 
     /// Returns the subset of `blocks` from which this node may allocate ports of `address`.
-    pub fn granted(self, address: IpAddr, blocks: &[u16]) -> Vec<u16> {
+    pub fn granted_blocks(self, address: IpAddr, blocks: &[u16]) -> Vec<u16> {
         let nat = self.0.shared.nat.lock();
         let is_granted =
             |index| PortBlock::new(index).is_some_and(|block| nat.is_granted(address, block));
@@ -49,7 +49,7 @@ impl NatPortsHandle<'_> {
     }
 
     /// The number of ports in use for each source NAT address, in the protocol that uses the most.
-    pub fn in_use(self) -> Vec<(IpAddr, u32)> {
+    pub fn ports_in_use(self) -> Vec<(IpAddr, u32)> {
         self.0.shared.nat.lock().max_usage_per_address().collect()
     }
 }

@@ -170,7 +170,7 @@ impl PingHandle<'_> {
         let (sequence, response) = pending.ok_or(PingError::Busy)?;
         let mut frame = Vec::new();
         let (from, to) = ((from, path.source), (to, path.destination));
-        build::echo_request_with(&mut frame, from, to, (PING_ID, sequence), options)
+        build::echo_request_with_options(&mut frame, from, to, (PING_ID, sequence), options)
             .ok_or(PingError::ForeignSource(path.source))?;
         let sent_at = clock.now();
         self.inject_fragments(interface, stage, &frame)
@@ -206,7 +206,7 @@ impl PingHandle<'_> {
         let mut is_requested = false;
         loop {
             if let Some(known) = self.0.shared.neighbors.load().get(&hop.into()) {
-                return known.use_mac();
+                return known.mac_and_mark_used();
             }
             if !is_requested {
                 let message = NeighborMessage::Event(neighbor::Event::Needed { interface, ip });
@@ -220,16 +220,16 @@ impl PingHandle<'_> {
     fn pipeline_env(self) -> BatchEnv {
         let (shared, clock) = (&self.0.shared, self.0.factory.clock);
         BatchEnv {
-            index: ShardIndex(0),
+            shard_index: ShardIndex(0),
             shared: Arc::clone(shared),
             topology: Arc::clone(&self.0.running_plan.load().topology),
             neighbors: shared.neighbors.load_full(),
             routing: shared.routing.load_full(),
             peers: shared.peers.load_full(),
             counters: Arc::default(),
-            recorded: **shared.record_selection.load(),
-            roles: self.0.gates.forwarding_states(),
-            generation: None,
+            record_selection: **shared.record_selection.load(),
+            roles: self.0.epoch_fences.forwarding_states(),
+            fast_path_generation: None,
             now: clock.now(),
             unix_ms: clock.unix_millis(),
         }
@@ -247,7 +247,7 @@ fn next_hop(env: &BatchEnv, target: IpAddr, egress: Option<Giid>) -> Option<Hop>
     // The source address depends on the result, so the target is used as a placeholder.
     let key = portless_key(target, target, protocol);
     let Some(giid) = egress else {
-        return env.route_from_service(&key);
+        return env.next_hop_for_local_packet(&key);
     };
     let hop = env.decider().reply_hop(env.topology.by_giid(giid)?, &key);
     hop.ok().filter(|it| it.interface == giid)

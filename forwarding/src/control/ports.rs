@@ -81,7 +81,7 @@ fn interface_ports(links: &[DeviceInterfaces<'_>], fabric: &Arc<Fabric>) -> Vec<
             device_index,
             vlan: plan.vlan,
             counters: Arc::default(),
-            relay: plan
+            fabric_relay: plan
                 .shared
                 .then(|| LinkRelay::new(plan.giid, accepted_macs(plan), fabric)),
         })
@@ -94,7 +94,7 @@ pub(crate) struct PortOpener<'a> {
     pub(crate) shared: &'a SharedState,
     pub(crate) worker: usize,
     /// Whether other workers read from the same devices.
-    pub(crate) is_shared: bool,
+    pub(crate) has_other_readers: bool,
     /// The number of workers that share the `AF_XDP` queues; `None` if these are assigned later.
     pub(crate) xsk_workers: Option<usize>,
 }
@@ -139,7 +139,7 @@ impl PortOpener<'_> {
         if device == Device::NONE {
             return Ok(DevicePort::new(Box::new(NoPort::default())));
         }
-        let fanout = self.is_shared.then(|| fanout_group(device));
+        let fanout = self.has_other_readers.then(|| fanout_group(device));
         let mut port = self.devices.open(interface, device, link.kind, fanout)?;
         if let Some(fast_path) = self.shared.fast_path() {
             fast_path.attach_socket_filter(port.as_ref(), device);
@@ -149,7 +149,7 @@ impl PortOpener<'_> {
             port = Box::new(AfXdpPort::new(port, receivers.unwrap_or_default()));
         }
         let mut port = DevicePort::new(port);
-        port.extend_filter(&link.receive_filter())?;
+        port.extend_receive_filter(&link.receive_filter())?;
         Ok(port)
     }
 }

@@ -65,7 +65,13 @@ impl PuntHandle {
     /// Whether `interface` is unshared, or this node is active on it.
     pub fn is_active(&self, interface: Giid) -> bool {
         let live = self.0.running_plan.load();
-        let is_active = |group| self.0.gates.for_group(group).active_epoch().is_some();
+        let is_active = |group| {
+            self.0
+                .epoch_fences
+                .for_group(group)
+                .active_epoch()
+                .is_some()
+        };
         let interface = live.topology.by_giid(interface);
         interface.is_some_and(|it| !it.plan.shared || is_active(it.plan.group))
     }

@@ -29,7 +29,7 @@ impl ConfigHandle<'_> {
         let _one_at_a_time = context.reconfiguring.lock().await;
         let live = context.running_plan.load_full();
         let found = PreparedDevices::prepare(context.devices.as_ref(), &plan, Some(&live));
-        if let Some((interface, why)) = found.first_lost_interface(&plan, &live) {
+        if let Some((interface, why)) = found.first_interface_losing_service(&plan, &live) {
             return Err(ReconfigureError::OutOfService { interface, why });
         }
         self.activate(plan, found).await
@@ -73,7 +73,7 @@ impl ConfigHandle<'_> {
                 devices,
                 shared: &context.shared,
                 worker,
-                is_shared: running > 1,
+                has_other_readers: running > 1,
                 xsk_workers: Some(running),
             };
             changes.push(opener.build_layout(&next, &interfaces_by_device(&old))?);

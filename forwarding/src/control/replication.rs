@@ -46,7 +46,7 @@ impl ReplicationHandle<'_> {
         for change in changes {
             match &change {
                 SessionChange::Put(record) => {
-                    if let Some((_, batch)) = batches.get_mut(self.owner_index(record)) {
+                    if let Some((_, batch)) = batches.get_mut(self.owning_worker_index(record)) {
                         batch.push(change);
                     }
                 }
@@ -73,7 +73,7 @@ impl ReplicationHandle<'_> {
     }
 
     /// The index of the worker that owns the session of `record`.
-    fn owner_index(self, record: &SessionRecord) -> usize {
+    fn owning_worker_index(self, record: &SessionRecord) -> usize {
         let key = session::Translation::of(record).inside;
         let steering = &self.0.shared.steering;
         steering.owner_shard(&key, SteeringMode::Inside).0
@@ -94,18 +94,18 @@ impl ReplicationHandle<'_> {
     /// The shared flag that lets this node, as standby of `group`, forward frames of replicated sessions that a switch
     /// has flooded to it.
     pub fn flood_forwarding_flag(self, group: GroupId) -> Arc<AtomicBool> {
-        self.0.shared.forwards_flooded[group].clone()
+        self.0.shared.standby_forwards_flooded[group].clone()
     }
 
     /// Requests a digest of the session table from every worker. It covers all commands sent to that worker before.
-    pub async fn request_digest(self) -> Result<PendingReport, Stopped> {
+    pub async fn request_digest(self) -> Result<PendingTableReport, Stopped> {
         let _reshard_guard = self.0.reshard_lock.read().await;
         let pool = self.0.pool.load_full();
         let mut replies = Vec::new();
         for worker in &pool.workers {
             replies.push(worker.submit(Command::Digest).await?);
         }
-        Ok(PendingReport(replies))
+        Ok(PendingTableReport(replies))
     }
 
     /// Lists the published sessions in `shards` that have no unpublished changes. Workers keep forwarding meanwhile, so
@@ -134,11 +134,11 @@ impl ReplicationHandle<'_> {
         for repair in repairs {
             match &repair {
                 Repair {
-                    local_rank: None,
+                    local_version: None,
                     committed: Some(record),
                     ..
                 } => {
-                    if let Some(batch) = by_shard.get_mut(self.owner_index(record)) {
+                    if let Some(batch) = by_shard.get_mut(self.owning_worker_index(record)) {
                         batch.push(repair);
                     }
                 }
@@ -167,9 +167,9 @@ impl ReplicationHandle<'_> {
 
 /// A [`TableReport`] that has been requested from the workers.
 #[derive(Debug)]
-pub struct PendingReport(Vec<oneshot::Receiver<TableReport>>);
+pub struct PendingTableReport(Vec<oneshot::Receiver<TableReport>>);
 
-impl PendingReport {
+impl PendingTableReport {
     /// Waits for every worker's reply, and merges them into one report.
     pub async fn wait(self) -> Result<TableReport, Stopped> {
         let mut whole = TableReport::default();

@@ -51,7 +51,7 @@ pub struct InterfaceStatus {
     /// The mode in which the kernel fast path forwards the interface's flows, or why it does not.
     pub fast_path: FastPathState,
     /// Why flows use TC instead of XDP, if they do.
-    pub tc_reason: String,
+    pub tc_fallback_reason: String,
     /// Packet and byte counters.
     pub traffic: Traffic,
 }
@@ -126,11 +126,11 @@ pub struct WorkerTotals {
     /// Valid frames dropped for lack of capacity or time.
     pub errors: u64,
     /// Frames dropped because a queue was full.
-    pub refused: u64,
+    pub queue_full_drops: u64,
     /// Frames dropped because they were queued for too long.
     pub timeouts: u64,
     /// Frames processed again after their neighbour was resolved.
-    pub resumed: u64,
+    pub resumed_after_resolution: u64,
     /// The number of plans (configurations) applied.
     pub plans_applied: u64,
 }
@@ -143,17 +143,17 @@ pub struct DataPlaneCounters {
     /// Sessions created by packets on this node.
     pub opened: u64,
     /// Sessions rerouted or ended by a configuration change.
-    pub modified: u64,
+    pub sessions_modified: u64,
     /// An upper bound on the sessions still to be revalidated against the running configuration.
     pub pending_revalidation: u64,
     /// Replicated session changes received for installation.
-    pub installed: u64,
+    pub changes_installed: u64,
     /// Replicated sessions that were not installed because the table was full.
     pub install_failures: u64,
     /// Sessions ended because the peer had allocated their NAT ports to other sessions.
     pub nat_collisions: u64,
     /// Mid-stream TCP connections that had no session although the replicated session table was complete.
-    pub orphans: u64,
+    pub tcp_without_session: u64,
     /// Frames processed.
     pub packets: u64,
     /// Session packets forwarded.
@@ -161,7 +161,7 @@ pub struct DataPlaneCounters {
     /// Packets sent over the fabric to the peer, which owns their sessions.
     pub sent_to_peer: u64,
     /// Sessions that the peer transferred to this node, because most of their packets crossed the fabric.
-    pub moved_in: u64,
+    pub sessions_transferred_in: u64,
     /// Packets dropped.
     pub dropped: u64,
     /// How often a replication batch was refused and had to be retried.

@@ -71,7 +71,7 @@ impl Resharder<'_> {
             devices: context.devices.as_ref(),
             shared: &context.shared,
             worker: index,
-            is_shared: true,
+            has_other_readers: true,
             xsk_workers: None,
         };
         let (factory, ports) = (&context.factory, opener.open_all(live)?);

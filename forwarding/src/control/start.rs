@@ -8,7 +8,7 @@ use ::neighbor::{NeighborCache, Settings};
 use arc_swap::ArcSwap;
 use runtime::{Clock, MailboxSender, Subsystem};
 use tokio::sync::{Mutex, RwLock};
-use types::GroupFences;
+use types::GroupEpochGates;
 
 use crate::control::context::Context;
 use crate::control::devices::{PreparedDevices, RunningPlan};
@@ -36,7 +36,7 @@ const NAT_PORTS_LOW_WATER: u32 = 2_048;
 /// Starts the data plane on this host's devices, on standby until one of `gates` opens.
 pub fn start(
     plan: Plan,
-    gates: GroupFences,
+    gates: GroupEpochGates,
     clock: Clock,
     events: MailboxSender<Event>,
     subsystem: &mut Subsystem,
@@ -49,7 +49,7 @@ pub fn start(
 pub fn start_on_devices(
     devices: Box<dyn Devices>,
     plan: Plan,
-    gates: GroupFences,
+    epoch_fences: GroupEpochGates,
     clock: Clock,
     events: MailboxSender<Event>,
     subsystem: &mut Subsystem,
@@ -63,12 +63,12 @@ pub fn start_on_devices(
     let live = initial_running_plan(&topology, found);
     let found = &live.prepared.devices;
     let shared = Arc::new(new_shared_state(&topology));
-    let fast_path = start_fast_path(&topology, found, (&gates, &shared.fabric), clock);
+    let fast_path = start_fast_path(&topology, found, (&epoch_fences, &shared.fabric), clock);
     shared.set_fast_path(fast_path);
     let (neighbors, messages) = runtime::mailbox::mailbox(neighbor_actor::MESSAGE_QUEUE_CAPACITY);
     let factory = WorkerFactory {
         shared: Arc::clone(&shared),
-        gates: gates.clone(),
+        gates: epoch_fences.clone(),
         clock,
         events: events.clone(),
         neighbors: neighbors.clone(),
@@ -77,12 +77,12 @@ pub fn start_on_devices(
     let mut threads = WorkerThreads::default();
     let pool = start_workers(devices.as_ref(), &live, &factory, &mut threads)?;
     let actor = NeighborActor {
-        machine: NeighborCache::new(Settings::default()),
+        neighbor_cache: NeighborCache::new(Settings::default()),
         messages,
         topology,
         tx_ports,
         shared: Arc::clone(&shared),
-        gates: gates.clone(),
+        epoch_fences: epoch_fences.clone(),
         clock,
         events,
         workers: pool.workers.iter().map(WorkerHandle::notifier).collect(),
@@ -104,7 +104,7 @@ pub fn start_on_devices(
         factory,
         spawn_requests,
         neighbors,
-        gates,
+        epoch_fences,
         devices,
         running_plan: ArcSwap::from_pointee(live),
         topology_changes: runtime::watch::Sender::new(()),
@@ -141,7 +141,7 @@ fn start_workers(
             devices,
             shared: &factory.shared,
             worker: index,
-            is_shared: workers > 1,
+            has_other_readers: workers > 1,
             xsk_workers: Some(workers),
         };
         let ports = opener.open_all(live)?;
@@ -161,7 +161,7 @@ fn start_workers(
 fn start_fast_path(
     topology: &Arc<Topology>,
     found: &[Device],
-    (gates, fabric): (&GroupFences, &Fabric),
+    (gates, fabric): (&GroupEpochGates, &Fabric),
     clock: Clock,
 ) -> Result<FastPath, String> {
     if topology.plan.fast_path.is_none() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use runtime::scheduling::set_min_time_slice;
 use runtime::{Clock, Mailbox, MailboxSender, Shutdown, Subsystem};
 use tokio::sync::oneshot;
-use types::GroupFences;
+use types::GroupEpochGates;
 
 use crate::io::port::RxBatch;
 use crate::model::error::Stopped;
@@ -50,7 +50,7 @@ pub(crate) struct WorkerPool {
 /// Builds workers from the resources that they share.
 pub(crate) struct WorkerFactory {
     pub(crate) shared: Arc<SharedState>,
-    pub(crate) gates: GroupFences,
+    pub(crate) gates: GroupEpochGates,
     pub(crate) clock: Clock,
     pub(crate) events: MailboxSender<Event>,
     pub(crate) neighbors: MailboxSender<NeighborMessage>,
@@ -136,13 +136,13 @@ impl WorkerFactory {
             ),
             io: WorkerIo {
                 ports,
-                to_wake: vec![false; inboxes.len()],
+                workers_to_wake: vec![false; inboxes.len()],
                 worker_inboxes: inboxes.to_vec(),
                 neighbor_actor: self.neighbors.clone(),
                 shared: Arc::clone(&self.shared),
                 counters: Arc::clone(&counters),
                 now: self.clock.now(),
-                first_forwarded: FirstPacketTracker::default(),
+                first_packet_tracker: FirstPacketTracker::default(),
                 fabric_buffer: Vec::new(),
                 flow_installer: FlowInstaller::new(&self.shared),
             },
@@ -150,13 +150,13 @@ impl WorkerFactory {
             commands: mailbox,
             hand_over_queue: Arc::clone(&inbox.queue),
             waker: inbox.waker.clone(),
-            epoch_gates: self.gates.clone(),
+            epoch_fences: self.gates.clone(),
             clock: self.clock,
             events: self.events.clone(),
             timers: Timers::default(),
-            drained_reply: None,
-            install_lags: Vec::new(),
-            is_retiring: false,
+            drained_table_sender: None,
+            replication_lags: Vec::new(),
+            stops_when_idle: false,
         };
         let handle = WorkerHandle {
             thread_name: thread_name(index),

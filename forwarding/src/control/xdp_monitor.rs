@@ -51,7 +51,7 @@ impl XdpMonitor {
         let waker = &fast_path.monitor_waker;
         waker.wake_on_shutdown(shutdown, || {
             while !shutdown.is_requested() {
-                let capacity = fast_path.wanted_capacity();
+                let capacity = fast_path.wanted_flow_capacity();
                 self.grow_flow_maps(capacity);
                 let retired = std::mem::take(&mut *shared.retired_ports.lock());
                 drop(retired);
@@ -60,7 +60,7 @@ impl XdpMonitor {
                     poll_at = self.clock.now() + POLL_INTERVAL;
                 }
                 waker.sleep([], self.clock.time_until(poll_at), || {
-                    fast_path.wanted_capacity() != capacity
+                    fast_path.wanted_flow_capacity() != capacity
                         || !shared.retired_ports.lock().is_empty()
                 });
             }

@@ -79,7 +79,7 @@ impl CaptureFile {
 
     /// Buffers `record`, in time order, until [`Self::flush`]. A drop is attached to the record of its frame's arrival
     /// instead, if that is still buffered.
-    pub(crate) fn stage(&mut self, record: CapturedFrame) {
+    pub(crate) fn buffer_frame(&mut self, record: CapturedFrame) {
         let is_arrival = |it: &&mut CapturedFrame| {
             (it.direction, it.annotation, it.interface)
                 == (Direction::Inbound, FrameAnnotation::None, record.interface)
@@ -188,7 +188,7 @@ mod tests {
     }
 
     fn flush_to_text(tap: &Tap, file: &mut CaptureFile, unread: usize) -> String {
-        tap.drain().for_each(|it| file.stage(it));
+        tap.drain().for_each(|it| file.buffer_frame(it));
         String::from_utf8_lossy(&file.flush(u64::MAX, unread, |_| String::new())).into_owned()
     }
 

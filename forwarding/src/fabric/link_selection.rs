@@ -4,7 +4,7 @@
 use core::sync::atomic::Ordering;
 
 use types::Instant;
-use wire::fabric::LinkSharing;
+use wire::fabric::InterfaceSharing;
 
 use super::PeerChannel;
 use super::negotiation::HOLD_TIME;
@@ -39,7 +39,7 @@ impl LinkSelector {
         link.last_received_at = Some(now);
         if peer_receives {
             link.last_two_way_at = Some(now);
-            let last_two_way = &channel.last_two_way_ns;
+            let last_two_way = &channel.last_bidirectional_at_ns;
             last_two_way.store(now.as_nanos(), Ordering::Relaxed);
         }
     }
@@ -49,7 +49,7 @@ impl LinkSelector {
     pub(crate) fn send_keepalives(
         &self,
         channel: &PeerChannel,
-        sharing: &LinkSharing,
+        sharing: &InterfaceSharing,
         datagram: &mut Vec<u8>,
         now: Instant,
     ) {

@@ -28,7 +28,7 @@ use ahash::HashMap;
 use parking_lot::Mutex;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use types::{Giid, Instant, NodeId};
-use wire::PairKey;
+use wire::SharedHmacKey;
 use wire::fabric::{Codec, MAX_FRAME_LEN, RelayReason};
 
 use crate::io::port::{Offload, VnetHeader};
@@ -51,7 +51,7 @@ pub struct FabricPlan {
     /// The redundancy group's name.
     pub group: String,
     /// The key that authenticates messages.
-    pub key: PairKey,
+    pub key: SharedHmacKey,
     /// This node's ID and incarnation (a number that increases with each start of the node).
     pub node: (NodeId, u32),
 }
@@ -70,18 +70,18 @@ pub struct FabricLink {
 /// The fabric state that is shared between the ports and the fabric agent.
 #[derive(Default)]
 pub(crate) struct Fabric {
-    interfaces: Mutex<HashMap<Giid, Arc<InterfaceUsage>>>,
+    interfaces: Mutex<HashMap<Giid, Arc<InterfaceLinkUsage>>>,
     /// The interfaces on which the active peer's advertisements do not arrive.
     pub(crate) peer_unreachable: Mutex<Vec<Giid>>,
     /// The interfaces that pass no traffic although they have a carrier.
-    pub(crate) isolated: Mutex<Vec<Giid>>,
+    pub(crate) isolated_interfaces: Mutex<Vec<Giid>>,
     /// The connection to the peer. Set once, and only on a node that has a peer.
     pub(crate) channel: OnceLock<PeerChannel>,
 }
 
 /// Which node's link one shared interface currently uses. Ports read it for every frame.
 #[derive(Debug, Default)]
-pub(crate) struct InterfaceUsage {
+pub(crate) struct InterfaceLinkUsage {
     usage: AtomicU8,
     /// Counts the frames that the peer has sent through this interface.
     pub(crate) counters: InterfaceCounters,
@@ -94,7 +94,7 @@ pub(crate) struct PeerChannel {
     /// The index of the HA link that carries frames.
     selected_link: AtomicUsize,
     /// When any link last worked in both directions, in nanoseconds of the node's clock.
-    pub(crate) last_two_way_ns: AtomicU64,
+    pub(crate) last_bidirectional_at_ns: AtomicU64,
     /// Whether a link or the role has changed, so that the fabric thread should poll at once.
     pub(crate) needs_recheck: AtomicBool,
     /// Whether the virtual addresses must be announced again, because another node has claimed them.
@@ -113,7 +113,7 @@ pub(crate) struct HaLinkSocket {
     pub(crate) is_dead: AtomicBool,
 }
 
-impl InterfaceUsage {
+impl InterfaceLinkUsage {
     fn get(&self) -> LinkUsage {
         match self.usage.load(Ordering::Relaxed) {
             code if code == LinkUsage::ViaPeer as u8 => LinkUsage::ViaPeer,
@@ -137,7 +137,7 @@ impl Fabric {
             links: links?,
             codec: Codec::new(&plan.cluster, &plan.group, plan.key.clone(), plan.node),
             selected_link: AtomicUsize::new(0),
-            last_two_way_ns: AtomicU64::new(now.as_nanos()),
+            last_bidirectional_at_ns: AtomicU64::new(now.as_nanos()),
             needs_recheck: AtomicBool::new(false),
             needs_announcement: AtomicBool::new(false),
             agent_waker: Waker::new()?,
@@ -146,13 +146,13 @@ impl Fabric {
         Ok(())
     }
 
-    pub(crate) fn interface_usage(&self, interface: Giid) -> Arc<InterfaceUsage> {
+    pub(crate) fn interface_usage(&self, interface: Giid) -> Arc<InterfaceLinkUsage> {
         let mut usages = self.interfaces.lock();
         Arc::clone(usages.entry(interface).or_default())
     }
 
     /// Resets every interface for which `is_shared` is false to local use.
-    pub(crate) fn reset_unshared(&self, is_shared: impl Fn(&Giid) -> bool) {
+    pub(crate) fn reset_unshared_interfaces(&self, is_shared: impl Fn(&Giid) -> bool) {
         let usages = self.interfaces.lock();
         for (_, usage) in usages.iter().filter(|(interface, _)| !is_shared(interface)) {
             usage.set(LinkUsage::Local);
@@ -176,7 +176,7 @@ impl Fabric {
             return false;
         };
         let selected = channel.selected_link.load(Ordering::Relaxed);
-        let (codec, offload) = (&channel.codec, VnetHeader::for_peer(offload));
+        let (codec, offload) = (&channel.codec, VnetHeader::encode_for_peer(offload));
         codec.encode_frame(purpose, offload, frame, datagram);
         let link = channel.links.get(selected);
         link.is_some_and(|link| link.send(datagram))

@@ -6,7 +6,7 @@ use types::{Giid, MacAddr};
 use wire::fabric::RelayReason;
 use wire::{Payload, packet};
 
-use super::{Fabric, InterfaceUsage, LinkUsage};
+use super::{Fabric, InterfaceLinkUsage, LinkUsage};
 use crate::io::port::Offload;
 
 const ETHERTYPE_ARP: [u8; 2] = [0x08, 0x06];
@@ -14,7 +14,7 @@ const ETHERTYPE_ARP: [u8; 2] = [0x08, 0x06];
 /// One thread's access to the fabric for one shared interface.
 pub(crate) struct LinkRelay {
     interface: Giid,
-    usage: Arc<InterfaceUsage>,
+    usage: Arc<InterfaceLinkUsage>,
     fabric: Arc<Fabric>,
     /// The virtual MAC addresses and multicast groups, whose frames are for the active node.
     accepted_macs: Vec<MacAddr>,

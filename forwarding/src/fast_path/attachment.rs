@@ -4,9 +4,9 @@
 
 use ahash::{HashMap, HashSet};
 use types::{Giid, VlanId};
-use xdp::{InterfaceSlot, Mode, Program, has_shaper, xdp_features};
+use xdp::{AttachMode, InterfaceSlot, Program, has_shaper, xdp_features};
 
-use super::level::{DeviceFacts, HIDDEN_TAGS_REASON};
+use super::level::{DeviceProperties, HIDDEN_TAGS_REASON};
 use crate::io::device::{self, Device, NO_GRO, XDP_SETTINGS, driver, strips_tags};
 use crate::model::error::error_chain;
 use crate::model::plan::{FastPathPreference as Preference, InterfacePlan, Topology};
@@ -20,8 +20,8 @@ pub(super) struct Attachment {
     pub(super) slot: InterfaceSlot,
     pub(super) device: String,
     /// The XDP mode in which the interface's frames are processed, or why XDP is not used.
-    pub(super) xdp: Result<Mode, String>,
-    pub(super) tc: Result<Mode, String>,
+    pub(super) xdp: Result<AttachMode, String>,
+    pub(super) tc: Result<AttachMode, String>,
     /// Whether the device runs the XDP program in its driver (native mode), which it may need to be a redirect target.
     is_native: bool,
     /// The number of CPUs from which the device accepts native XDP redirects; see [`xdp::NextHop::xdp_cpus`].
@@ -52,8 +52,8 @@ impl Attachment {
 /// The XDP and TC attachments of one device. XDP stays attached until the device is no longer configured, because
 /// detaching it loses frames.
 struct DeviceHooks {
-    xdp: Result<Mode, String>,
-    tc: Result<Mode, String>,
+    xdp: Result<AttachMode, String>,
+    tc: Result<AttachMode, String>,
     /// Whether the device is a veth, whose peer can pass the outer VLAN tag as metadata that XDP cannot see.
     is_veth: bool,
     strips_tags: bool,
@@ -113,9 +113,9 @@ impl Attacher {
 
     /// Reattaches the TC program on devices where it has stopped running. Returns whether [`Self::update`] must be
     /// called next.
-    pub(super) fn reattach_stalled(&mut self) -> bool {
+    pub(super) fn reattach_stalled_tc(&mut self) -> bool {
         let slots = self.slots.values();
-        let stalled = slots.filter(|it| self.program.interfaces.is_stalled(**it));
+        let stalled = slots.filter(|it| self.program.interfaces.has_tc_program_stopped(**it));
         let stalled: HashSet<_> = stalled.map(InterfaceSlot::ifindex).collect();
         let devices = self.devices.iter_mut();
         for (&ifindex, hooks) in devices.filter(|(it, _)| stalled.contains(it)) {
@@ -123,7 +123,7 @@ impl Attacher {
                 ifindex,
                 "the TC program was removed or bypassed; attaching it again"
             );
-            hooks.tc = attach_hook(&mut self.program, ifindex, Mode::Tc);
+            hooks.tc = attach_hook(&mut self.program, ifindex, AttachMode::Tc);
         }
         std::mem::take(&mut self.needs_update) || !stalled.is_empty()
     }
@@ -136,11 +136,11 @@ impl Attacher {
     }
 
     /// Whether a device has native XDP or, if it is new, will probably get it.
-    pub(super) fn expects_native(&self, plan: &InterfacePlan, ifindex: u32) -> bool {
+    pub(super) fn expects_native_xdp(&self, plan: &InterfacePlan, ifindex: u32) -> bool {
         if let Some(hooks) = self.devices.get(&ifindex) {
-            return hooks.xdp == Ok(Mode::Driver);
+            return hooks.xdp == Ok(AttachMode::Driver);
         }
-        let facts = DeviceFacts::query(&plan.device, ifindex, plan.vlan.is_tagged());
+        let facts = DeviceProperties::query(&plan.device, ifindex, plan.vlan.is_tagged());
         facts.reason_to_avoid_xdp(self.preference).is_none()
     }
 
@@ -151,11 +151,11 @@ impl Attacher {
         let (program, preference) = (&mut self.program, self.preference);
         let is_trunk = self.trunks.contains(&ifindex);
         let hooks = self.devices.entry(ifindex).or_insert_with(|| {
-            let facts = DeviceFacts::query(&plan.device, ifindex, is_trunk);
+            let facts = DeviceProperties::query(&plan.device, ifindex, is_trunk);
             attach_device(program, (&plan.device, ifindex), &facts, preference)
         });
         let interfaces = &mut program.interfaces;
-        let marked = interfaces.set_trunk(ifindex, is_trunk);
+        let marked = interfaces.set_accepts_tagged_frames(ifindex, is_trunk);
         marked.map_err(|error| error_chain(&error))?;
         let key = (plan.giid, ifindex, plan.vlan);
         let slot = match self.slots.get(&key) {
@@ -180,7 +180,7 @@ impl Attacher {
             device: plan.device.clone(),
             xdp,
             tc,
-            is_native: hooks.xdp == Ok(Mode::Driver),
+            is_native: hooks.xdp == Ok(AttachMode::Driver),
             xdp_cpus: 0,
             uses_peer_link: false,
         })
@@ -190,7 +190,7 @@ impl Attacher {
 fn attach_device(
     program: &mut Program,
     (name, ifindex): (&str, u32),
-    facts: &DeviceFacts,
+    facts: &DeviceProperties,
     preference: Preference,
 ) -> DeviceHooks {
     let xdp = match facts.reason_to_avoid_xdp(preference) {
@@ -201,7 +201,7 @@ fn attach_device(
         tracing::info!(device = name, reason, "not using XDP");
         device::restore(name, XDP_SETTINGS.into_iter().chain(NO_GRO));
     }
-    let tc = attach_hook(program, ifindex, Mode::Tc);
+    let tc = attach_hook(program, ifindex, AttachMode::Tc);
     if let Err(reason) = &tc {
         tracing::warn!(device = name, reason, "the TC fast path is unavailable");
     }
@@ -217,23 +217,27 @@ fn attach_xdp(
     program: &mut Program,
     (name, ifindex): (&str, u32),
     preference: Preference,
-) -> Result<Mode, String> {
+) -> Result<AttachMode, String> {
     let is_untagged = preference == Preference::Untagged;
     device::apply_settings(name, &XDP_SETTINGS);
     if strips_tags(name) && !is_untagged {
         return Err(HIDDEN_TAGS_REASON.to_owned());
     }
-    let native = attach_hook(program, ifindex, Mode::Driver);
+    let native = attach_hook(program, ifindex, AttachMode::Driver);
     if native.is_ok() || !is_untagged {
         return native.map_err(|reason| {
             format!("the driver has no native XDP at this MTU and queue count ({reason})")
         });
     }
     device::apply_settings(name, &NO_GRO);
-    attach_hook(program, ifindex, Mode::Generic)
+    attach_hook(program, ifindex, AttachMode::Generic)
 }
 
-fn attach_hook(program: &mut Program, ifindex: u32, mode: Mode) -> Result<Mode, String> {
+fn attach_hook(
+    program: &mut Program,
+    ifindex: u32,
+    mode: AttachMode,
+) -> Result<AttachMode, String> {
     let attached = program.attach_hook(ifindex, mode);
     attached.map(|()| mode).map_err(|error| error_chain(&error))
 }

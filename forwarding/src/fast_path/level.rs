@@ -9,7 +9,7 @@ pub(super) const HIDDEN_TAGS_REASON: &str = "XDP cannot see VLAN tags on this de
 const OFFLOADS_REASON: &str = "TC keeps the segmentation and checksum offloads of a virtual device";
 
 /// The properties of a network device that decide between XDP and TC.
-pub(super) struct DeviceFacts {
+pub(super) struct DeviceProperties {
     pub(super) driver: Driver,
     /// The device's XDP features; `None` if the kernel does not report them.
     features: Option<XdpFeatures>,
@@ -17,7 +17,7 @@ pub(super) struct DeviceFacts {
     is_trunk: bool,
 }
 
-impl DeviceFacts {
+impl DeviceProperties {
     pub(super) fn query(name: &str, ifindex: u32, is_trunk: bool) -> Self {
         Self {
             driver: driver(name),
@@ -97,7 +97,7 @@ mod tests {
                 bus: bus.to_owned(),
                 receive_queues: 1,
             };
-            let facts = DeviceFacts {
+            let facts = DeviceProperties {
                 driver,
                 features,
                 has_vlan_devices: false,

@@ -24,8 +24,11 @@ use ahash::HashMap;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use runtime::Clock;
-use types::{Epoch, FlowKey, Giid, GroupFences, GroupId, MacAddr};
-use xdp::{Control, Flow, FlowGroups, Flows, InterfaceSlot, LoadError, Mode, Program, Traffic};
+use types::{Epoch, FlowKey, Giid, GroupEpochGates, GroupId, MacAddr};
+use xdp::{
+    AttachMode, Flow, FlowGroups, Flows, InterfaceSlot, InterfaceTraffic, LoadError, Program,
+    SharedControlBlock,
+};
 
 use crate::fabric::{Fabric, LinkUsage};
 use crate::io::device::Device;
@@ -69,7 +72,7 @@ pub struct FlowEntry {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum FastPathState {
     /// The kernel forwards offloaded flows in this mode, bypassing the session processors.
-    Fast(Mode),
+    Fast(AttachMode),
     /// All packets go through the session processors, for the given reason.
     Slow(String),
 }
@@ -79,8 +82,8 @@ pub(crate) struct FastPath {
     attacher: Mutex<Attacher>,
     /// The interfaces and devices that the programs were last attached for.
     attached_for: Mutex<(Arc<Topology>, Vec<Device>)>,
-    control: Control,
-    gates: GroupFences,
+    control: SharedControlBlock,
+    gates: GroupEpochGates,
     next_hop_slots: Mutex<NextHopSlots>,
     attachments: ArcSwap<Attachments>,
     receive_modes: ReceiveModes,
@@ -97,7 +100,7 @@ impl FastPath {
     pub(crate) fn start(
         topology: &Arc<Topology>,
         found: &[Device],
-        (gates, fabric): (&GroupFences, &Fabric),
+        (gates, fabric): (&GroupEpochGates, &Fabric),
         clock: Clock,
     ) -> Result<Self, LoadError> {
         let flows = flow_capacity(topology, false);
@@ -123,7 +126,11 @@ impl FastPath {
         fast_path.start_generation(topology);
         fast_path.enable_af_xdp(topology);
         for (group, fence) in gates.iter() {
-            fence.mirror_to(control.gate(group, clock.now()).map_err(LoadError::Mmap)?);
+            fence.mirror_to_kernel(
+                control
+                    .epoch_fence(group, clock.now())
+                    .map_err(LoadError::Mmap)?,
+            );
         }
         Ok(fast_path)
     }
@@ -188,7 +195,7 @@ impl FastPath {
     }
 
     /// The capacity that the flow maps should have.
-    pub(crate) fn wanted_capacity(&self) -> u32 {
+    pub(crate) fn wanted_flow_capacity(&self) -> u32 {
         let is_full = self.needs_full_capacity.load(Ordering::Relaxed);
         flow_capacity(&self.attached_for.lock().0, is_full)
     }
@@ -196,7 +203,7 @@ impl FastPath {
     /// Reattaches a TC program that another process has removed.
     pub(crate) fn reattach_tc(&self, fabric: &Fabric) {
         let attached_for = self.attached_for.lock();
-        let is_changed = self.attacher.lock().reattach_stalled();
+        let is_changed = self.attacher.lock().reattach_stalled_tc();
         if is_changed {
             self.attach(&attached_for.0, &attached_for.1, fabric);
         }
@@ -231,16 +238,20 @@ impl FastPath {
 
     /// Sets the SVR `paths` whose offloaded flows go to the session processors instead; see
     /// [`Outbox::set_diverted_paths`](crate::state::outbox::Outbox::set_diverted_paths).
-    pub(crate) fn divert(&self, paths: &[(Giid, IpAddr)], neighbors: &ArcSwap<NeighborMap>) {
+    pub(crate) fn set_diverted_paths(
+        &self,
+        paths: &[(Giid, IpAddr)],
+        neighbors: &ArcSwap<NeighborMap>,
+    ) {
         let mut slots = self.next_hop_slots.lock();
-        slots.diverted = paths.iter().copied().collect();
+        slots.diverted_paths = paths.iter().copied().collect();
         // Read under the lock, or a newer map might be overwritten.
         slots.rewrite_all(&neighbors.load(), &self.attachments.load());
     }
 
     /// Whether the fast path has sent packets to `neighbor` since the last call.
-    pub(crate) fn take_used(&self, neighbor: &NeighborKey) -> bool {
-        self.next_hop_slots.lock().take_used(neighbor)
+    pub(crate) fn take_neighbor_used_flag(&self, neighbor: &NeighborKey) -> bool {
+        self.next_hop_slots.lock().take_neighbor_used_flag(neighbor)
     }
 
     /// The counter with which new flows are stamped. The kernel ignores flows with another value.
@@ -250,7 +261,7 @@ impl FastPath {
 
     /// How long ago the first packet was forwarded for `group` under `epoch`.
     pub(crate) fn first_packet_age(&self, group: GroupId, epoch: Epoch) -> Option<Duration> {
-        self.control.first_packet_age(group, epoch)
+        self.control.time_since_first_packet(group, epoch)
     }
 
     /// The interface indexes of the devices that the fast path is attached to.
@@ -269,7 +280,7 @@ impl FastPath {
     }
 
     /// The interface that occupies `slot` in the BPF interface map.
-    pub(crate) fn interface_at(&self, slot: u16) -> Option<Giid> {
+    pub(crate) fn interface_in_slot(&self, slot: u16) -> Option<Giid> {
         let attachments = self.attachments.load();
         attachments.iter().find_map(|(giid, attachment)| {
             (attachment.as_ref().ok()?.slot.slot() == slot).then_some(*giid)
@@ -283,7 +294,7 @@ impl FastPath {
             _ if attachment.uses_peer_link => {
                 Err("the interface uses the other node's link".to_owned())
             }
-            Ok(Mode::Driver) if !self.has_redirect_target() => attachment.tc,
+            Ok(AttachMode::Driver) if !self.has_redirect_target() => attachment.tc,
             xdp => xdp.or(attachment.tc),
         });
         mode.map_or_else(FastPathState::Slow, FastPathState::Fast)
@@ -295,10 +306,10 @@ impl FastPath {
     }
 
     /// Why flows from or to an interface use TC; empty if XDP carries them.
-    pub(crate) fn tc_reason(&self, interface: Giid) -> String {
+    pub(crate) fn tc_fallback_reason(&self, interface: Giid) -> String {
         match self.attachment(interface) {
             Ok(Attachment { xdp: Err(reason), .. }) => reason,
-            Ok(Attachment { xdp: Ok(Mode::Driver), xdp_cpus: 0, .. }) => {
+            Ok(Attachment { xdp: Ok(AttachMode::Driver), xdp_cpus: 0, .. }) => {
                 "flows to this device use TC, because it has a shaper or is not known to accept redirects".to_owned()
             }
             Ok(_) | Err(_) => String::new(),
@@ -306,9 +317,9 @@ impl FastPath {
     }
 
     /// The traffic that the fast path has received and sent on `interface`.
-    pub(crate) fn traffic(&self, interface: Giid) -> Traffic {
+    pub(crate) fn traffic(&self, interface: Giid) -> InterfaceTraffic {
         let Some(slot) = self.device_slot(interface) else {
-            return Traffic::default();
+            return InterfaceTraffic::default();
         };
         let traffic = self.attacher.lock().program.interfaces.traffic(slot);
         traffic.unwrap_or_default()
@@ -330,13 +341,13 @@ impl FastPath {
         drop(slots);
         Some(Flow {
             ingress,
-            mac: entry.mac,
+            ingress_dst_mac: entry.mac,
             ingress_key: entry.ingress_key,
             egress_key: entry.egress_key,
             next_hop: slot?,
             generation,
-            groups: FlowGroups {
-                owner: self.gates.effective_group(entry.groups.owner),
+            redundancy_groups: FlowGroups {
+                session_owner: self.gates.effective_group(entry.groups.session_owner),
                 ..entry.groups
             },
         })

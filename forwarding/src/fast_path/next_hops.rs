@@ -19,7 +19,7 @@ pub(super) struct NextHopSlots {
     topology: Arc<Topology>,
     slots: HashMap<NeighborKey, HashMap<Option<IpAddr>, NextHopSlot>>,
     /// The SVR paths whose slots are kept empty, so that their flows go to the session processors.
-    pub(super) diverted: HashSet<(Giid, IpAddr)>,
+    pub(super) diverted_paths: HashSet<(Giid, IpAddr)>,
     free: std::vec::IntoIter<NextHopSlot>,
     generation: u16,
     /// The number of polls since this generation started.
@@ -36,7 +36,7 @@ impl NextHopSlots {
             next_hops,
             topology,
             slots: HashMap::default(),
-            diverted: HashSet::default(),
+            diverted_paths: HashSet::default(),
             free: Vec::new().into_iter(),
             generation: 0,
             age_in_polls: 0,
@@ -47,7 +47,7 @@ impl NextHopSlots {
     pub(super) fn adopt_if_compatible(&mut self, topology: &Arc<Topology>) -> bool {
         let is_kept = |old: &Interface| {
             let new = topology.by_giid(old.plan.giid);
-            new.is_some_and(|new| keeps_flows_valid(old, new))
+            new.is_some_and(|new| are_offloaded_flows_still_valid(old, new))
         };
         let are_kept = self.topology.interfaces.iter().all(is_kept);
         if are_kept {
@@ -111,7 +111,7 @@ impl NextHopSlots {
         self.slots = all;
     }
 
-    pub(super) fn take_used(&self, neighbor: &NeighborKey) -> bool {
+    pub(super) fn take_neighbor_used_flag(&self, neighbor: &NeighborKey) -> bool {
         let slots = self.slots.get(neighbor).into_iter();
         let slots = slots.flat_map(|it| it.values());
         slots.filter(|it| self.next_hops.take_used(**it)).count() > 0
@@ -123,7 +123,7 @@ impl NextHopSlots {
         neighbors: &NeighborMap,
         attachments: &Attachments,
     ) -> Option<NextHop> {
-        if waypoint.is_some_and(|it| self.diverted.contains(&(neighbor.interface, it))) {
+        if waypoint.is_some_and(|it| self.diverted_paths.contains(&(neighbor.interface, it))) {
             return None;
         }
         let interface = self.topology.by_giid(neighbor.interface)?;
@@ -142,7 +142,7 @@ impl NextHopSlots {
 }
 
 /// Whether the offloaded flows and next hops of the interface `old` remain valid for its new configuration `new`.
-fn keeps_flows_valid(old: &Interface, new: &Interface) -> bool {
+fn are_offloaded_flows_still_valid(old: &Interface, new: &Interface) -> bool {
     let facts = |Interface { plan, mac, .. }: &Interface| {
         let macs = (*mac, plan.virtual_mac_v4, plan.virtual_mac_v6);
         let role = (plan.shared, plan.group, plan.source_nat);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ahash::HashMap;
 use parking_lot::Mutex;
 use types::{Giid, MacAddr};
-use xdp::{LoadError, Mode, Receiver};
+use xdp::{AttachMode, LoadError, Receiver};
 
 use super::FastPath;
 use crate::io::device::{Device, has_vlans, receive_queues};
@@ -34,7 +34,7 @@ impl FastPath {
         (worker, workers): (usize, usize),
     ) -> Vec<Receiver> {
         let ifindex = device.ifindex;
-        if device == Device::NONE || !self.attacher.lock().expects_native(interface, ifindex) {
+        if device == Device::NONE || !self.attacher.lock().expects_native_xdp(interface, ifindex) {
             return Vec::new();
         }
         let opened = self.open_receivers(interface, device, (worker, workers));
@@ -111,7 +111,7 @@ impl FastPath {
             let Some(Ok(attached)) = attachments.get(&interface.plan.giid) else {
                 continue;
             };
-            if attached.xdp != Ok(Mode::Driver) {
+            if attached.xdp != Ok(AttachMode::Driver) {
                 program.stop_xsk_redirect(attached.slot);
             } else if let Err(error) =
                 program.redirect_to_xsk(attached.slot, unicast_macs(interface))
@@ -132,7 +132,7 @@ impl FastPath {
     /// Whether an interface receives through `AF_XDP`, or why not.
     pub(crate) fn af_xdp_status(&self, interface: Giid) -> Result<(), String> {
         let attached = self.attachment(interface)?;
-        if attached.xdp? != Mode::Driver {
+        if attached.xdp? != AttachMode::Driver {
             return Err("the driver rejected native XDP; using generic XDP".to_owned());
         }
         let ifindex = attached.slot.ifindex();

@@ -11,7 +11,7 @@ use crate::io::port::Segments;
 
 /// Overwrites the transport checksum field with the pseudo-header sum for the outgoing `addresses` (source,
 /// destination).
-pub(crate) fn seed_checksum(
+pub(crate) fn write_pseudo_header_checksum(
     frame: &mut [u8],
     packet: &IpPacket,
     addresses: (IpAddr, IpAddr),
@@ -68,7 +68,7 @@ mod tests {
             panic!("no segments");
         };
         let ends = ([203, 0, 113, 1].into(), [198, 51, 100, 9].into());
-        seed_checksum(&mut frame, &packet, ends, segments).unwrap();
+        write_pseudo_header_checksum(&mut frame, &packet, ends, segments).unwrap();
         // cb00 + 7101 + c633 + 6409 + 0006 + 0014 = 2_6657, folded.
         assert_eq!(frame[50..52], [0x66, 0x59]);
     }

@@ -7,7 +7,7 @@ use tokio::net::UnixDatagram;
 use wire::packet::parse;
 use wire::{Frame, rewrite};
 
-use crate::io::gso::seed_checksum;
+use crate::io::gso::write_pseudo_header_checksum;
 use crate::io::port::{Offload, Port, RawSocket, RxBatch};
 
 /// An asynchronous packet socket that sends and receives all frames of a veth device to a local service.
@@ -41,7 +41,8 @@ impl PuntSocket {
         {
             // Address translation invalidates the partial checksum of a GSO frame.
             let mut frame = frame.to_vec();
-            let _checked_by_the_kernel = seed_checksum(&mut frame, &ip, (ip.src, ip.dst), segments);
+            let _checked_by_the_kernel =
+                write_pseudo_header_checksum(&mut frame, &ip, (ip.src, ip.dst), segments);
             self.port.queue(&frame, offload);
         } else {
             self.port.queue(frame, offload);

@@ -121,7 +121,7 @@ pub struct RoutingPuntFilter {
     /// The BGP neighbours whose packets are punted.
     pub bgp_neighbors: BTreeSet<IpAddr>,
     /// The BGP neighbours whose incoming connections are refused, to avoid a collision with FRR's outgoing one.
-    pub outgoing_only: BTreeSet<IpAddr>,
+    pub outgoing_only_bgp_neighbors: BTreeSet<IpAddr>,
     /// FRR's loopback addresses, which belong to no interface.
     pub loopbacks: BTreeSet<IpAddr>,
     /// The interfaces and source addresses on which OSPF is restarting, and must send no Hello without neighbours.
@@ -148,9 +148,11 @@ impl RoutingPuntFilter {
                     && self.bgp_neighbors.contains(&ip.src)
                     && !(dst_port == BGP_PORT
                         && flags.syn()
-                        && self.outgoing_only.contains(&ip.src))
+                        && self.outgoing_only_bgp_neighbors.contains(&ip.src))
             }
-            Payload::Udp { .. } => wire::bfd::is_control(ip) && self.bfd_peers.contains(&ip.src),
+            Payload::Udp { .. } => {
+                wire::bfd::is_control_packet(ip) && self.bfd_peers.contains(&ip.src)
+            }
             Payload::Other | Payload::LaterFragment => {
                 ip.protocol == Protocol::OSPF && self.ospf_interfaces.contains(&interface)
                     || ip.protocol == Protocol::PIM && self.pim_interfaces.contains(&interface)

@@ -135,8 +135,9 @@ impl Advertiser {
     /// Schedules the reply to a solicitation, by unicast if `host` has an address (RFC 7772).
     pub fn on_solicitation(&mut self, host: HostAddresses, now: Instant) {
         let delay = MAX_RA_DELAY_TIME.mul_f64(rand::random());
-        let is_unicast =
-            !(host.ip.is_unspecified() || host.ip.is_multicast() || host.mac.is_group());
+        let is_unicast = !(host.ip.is_unspecified()
+            || host.ip.is_multicast()
+            || host.mac.is_multicast_or_broadcast());
         if !is_unicast || self.replies.len() >= MAX_PENDING_REPLIES {
             let due = now.max(self.earliest_multicast) + delay;
             self.next_multicast = self.next_multicast.min(due);

@@ -41,7 +41,7 @@ impl GatewayProbes {
             self.0.entry(*hop).or_insert(state);
         }
         let probers = self.0.iter();
-        let silent = probers.filter(|(_, it)| it.stats().misses >= MAX_MISSED_PROBES);
+        let silent = probers.filter(|(_, it)| it.stats().consecutive_misses >= MAX_MISSED_PROBES);
         silent.map(|(hop, _)| *hop).collect()
     }
 }

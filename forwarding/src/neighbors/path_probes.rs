@@ -12,7 +12,7 @@ use crate::model::routing::{ProbeResult, ProbeTarget};
 pub(crate) const PROBE_ECHO_ID: u16 = 0x0274;
 
 /// How early a probe may be sent: half the one-second polling interval, so that a slightly early poll does not skip it.
-const EARLY_MARGIN: Duration = Duration::from_millis(500);
+const EARLY_SEND_TOLERANCE: Duration = Duration::from_millis(500);
 
 /// The state of each target that this node probes.
 #[derive(Default)]
@@ -44,7 +44,7 @@ impl PathProbes {
                 continue;
             };
             let interval = Duration::from_secs(interval_s.into());
-            if prober.has_pending_probe() || prober.is_due(interval, now + EARLY_MARGIN) {
+            if prober.has_pending_probe() || prober.is_due(interval, now + EARLY_SEND_TOLERANCE) {
                 *sequence = sequence.wrapping_add(1);
                 prober.on_sent(*sequence, now);
                 due.push((target, *sequence));
@@ -62,7 +62,8 @@ impl PathProbes {
 
     pub(crate) fn results(&self) -> BTreeMap<ProbeTarget, ProbeResult> {
         let result = |(target, prober): (&ProbeTarget, &Prober)| {
-            let (misses, round_trip) = (prober.stats().misses, prober.stats().round_trip);
+            let (misses, round_trip) =
+                (prober.stats().consecutive_misses, prober.stats().round_trip);
             (*target, ProbeResult { misses, round_trip })
         };
         self.targets.iter().map(result).collect()

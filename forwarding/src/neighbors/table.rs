@@ -24,7 +24,7 @@ impl Neighbor {
     }
 
     /// Returns the MAC address, and marks the neighbour as used.
-    pub fn use_mac(&self) -> MacAddr {
+    pub fn mac_and_mark_used(&self) -> MacAddr {
         // Load before storing, so that the cache line stays shared among workers until the actor clears the mark.
         if !self.used.load(Ordering::Relaxed) {
             self.used.store(true, Ordering::Relaxed);
@@ -38,7 +38,7 @@ impl Neighbor {
     }
 
     /// Whether packets were sent to the neighbour since the last call.
-    pub fn take_used(&self) -> bool {
+    pub fn take_used_flag(&self) -> bool {
         self.used.load(Ordering::Relaxed) && self.used.swap(false, Ordering::Relaxed)
     }
 }
@@ -122,13 +122,13 @@ mod tests {
             ip: [192, 0, 2, 9].into(),
         };
         let first = NeighborMap::new([record(1)].into_iter(), &NeighborMap::default());
-        assert_eq!(first.get(&key).unwrap().use_mac(), record(1).mac);
+        assert_eq!(first.get(&key).unwrap().mac_and_mark_used(), record(1).mac);
 
         let same = NeighborMap::new([record(1)].into_iter(), &first);
-        assert!(same.get(&key).unwrap().take_used());
-        assert!(!same.get(&key).unwrap().take_used());
+        assert!(same.get(&key).unwrap().take_used_flag());
+        assert!(!same.get(&key).unwrap().take_used_flag());
 
         let moved = NeighborMap::new([record(2)].into_iter(), &same);
-        assert_eq!(moved.get(&key).unwrap().use_mac(), record(2).mac);
+        assert_eq!(moved.get(&key).unwrap().mac_and_mark_used(), record(2).mac);
     }
 }

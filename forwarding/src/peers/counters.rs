@@ -9,7 +9,7 @@ use svr::session_handshake::HealthEvent;
 use crate::stats::counters::Histogram;
 
 /// The upper bounds of the histogram buckets for session recovery time. A final bucket is unbounded.
-pub const RECOVERY_BOUNDS: [Duration; 4] = [
+pub const RECOVERY_TIME_BUCKETS: [Duration; 4] = [
     Duration::from_millis(1),
     Duration::from_millis(10),
     Duration::from_millis(100),
@@ -67,7 +67,7 @@ pub enum PathCounter {
 #[derive(Debug, Default)]
 pub struct PathCounters {
     counts: [AtomicU64; PathCounter::SessionLost as usize + 1],
-    recovery_times: [AtomicU64; RECOVERY_BOUNDS.len() + 1],
+    recovery_times: [AtomicU64; RECOVERY_TIME_BUCKETS.len() + 1],
     /// One-way latencies, as half the round-trip time of probes. Only the first shard writes them.
     pub latencies: Histogram,
 }
@@ -79,8 +79,8 @@ impl PathCounters {
         count.map_or(0, |count| count.load(Ordering::Relaxed))
     }
 
-    /// The number of session recoveries in each bucket of [`RECOVERY_BOUNDS`].
-    pub fn recovery_times(&self) -> [u64; RECOVERY_BOUNDS.len() + 1] {
+    /// The number of session recoveries in each bucket of [`RECOVERY_TIME_BUCKETS`].
+    pub fn recovery_times(&self) -> [u64; RECOVERY_TIME_BUCKETS.len() + 1] {
         let buckets = self.recovery_times.each_ref();
         buckets.map(|it| it.load(Ordering::Relaxed))
     }
@@ -95,7 +95,7 @@ impl PathCounters {
             HealthEvent::Probing => PathCounter::SessionProbed,
             HealthEvent::Lost => PathCounter::SessionLost,
             HealthEvent::Recovered(took) => {
-                let bucket = RECOVERY_BOUNDS.partition_point(|bound| *bound < took);
+                let bucket = RECOVERY_TIME_BUCKETS.partition_point(|bound| *bound < took);
                 add_to_counter(self.recovery_times.get(bucket), 1);
                 PathCounter::SessionRecovered
             }

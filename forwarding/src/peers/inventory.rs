@@ -12,7 +12,7 @@ use wire::svr::Capabilities;
 use super::Peers;
 
 /// A peer's list of its sessions counts as complete when no part of it has arrived for this long.
-const LIST_COMPLETE_AFTER: Duration = Duration::from_secs(1);
+const SESSION_LIST_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long after a peer's takeover the local sessions are compared with the list of sessions that it sent.
 const COMPARISON_PERIOD: Duration = Duration::from_secs(8);
 /// The maximum number of session IDs stored from one peer's list. Further sessions count as missing.
@@ -43,7 +43,7 @@ impl SessionInventory {
         let mut is_started = false;
         for path in &peers.paths {
             let peer = &path.plan.peer;
-            if path.state.capabilities.has(Capabilities::INVENTORY)
+            if path.state.capabilities.has(Capabilities::SESSION_LIST)
                 && self.announced.insert(peer.clone(), since) != Some(since)
             {
                 self.outgoing.insert(peer.clone(), HashMap::default());
@@ -55,7 +55,7 @@ impl SessionInventory {
 
     pub(crate) fn receive(&mut self, peer: &Name, list: &[u8], now: Instant) {
         let (latest, ids) = self.received.entry(peer.clone()).or_default();
-        if *latest + LIST_COMPLETE_AFTER < now {
+        if *latest + SESSION_LIST_IDLE_TIMEOUT < now {
             ids.clear();
         }
         *latest = now;
@@ -74,8 +74,9 @@ impl SessionInventory {
         now: Instant,
     ) -> bool {
         let list = self.received.get(peer);
-        let list = list.filter(|(latest, _)| *latest + LIST_COMPLETE_AFTER * 2 >= at);
-        let complete_at = list.map_or(at, |(latest, _)| at.max(*latest)) + LIST_COMPLETE_AFTER;
+        let list = list.filter(|(latest, _)| *latest + SESSION_LIST_IDLE_TIMEOUT * 2 >= at);
+        let complete_at =
+            list.map_or(at, |(latest, _)| at.max(*latest)) + SESSION_LIST_IDLE_TIMEOUT;
         (complete_at..at + COMPARISON_PERIOD).contains(&now)
             && list.is_none_or(|(_, ids)| !ids.contains(&short_session_id(uuid)))
     }
@@ -85,7 +86,8 @@ impl SessionInventory {
     }
 
     pub(crate) fn expire(&mut self, now: Instant) {
-        self.received
-            .retain(|_, (latest, _)| now < *latest + LIST_COMPLETE_AFTER * 2 + COMPARISON_PERIOD);
+        self.received.retain(|_, (latest, _)| {
+            now < *latest + SESSION_LIST_IDLE_TIMEOUT * 2 + COMPARISON_PERIOD
+        });
     }
 }

@@ -17,13 +17,13 @@ mod restart;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use svr::{PathPlan, PathState, RecoveryDetection, Status};
+use svr::{LostSessionDetection, PathPlan, PathState, Status};
 use types::peering::PathId;
 use types::{Endpoint, Giid, Instant};
 use wire::svr::PORT;
 
-pub use counters::{PathCounter, PathCounters, RECOVERY_BOUNDS};
-pub(crate) use restart::InheritedPeers;
+pub use counters::{PathCounter, PathCounters, RECOVERY_TIME_BUCKETS};
+pub(crate) use restart::PeersWithReplicatedSessions;
 
 /// A snapshot of all peer paths.
 #[derive(Debug, Default)]
@@ -52,14 +52,20 @@ pub struct PathSnapshot {
 
 impl Peers {
     pub(crate) fn is_recovery_enabled(&self) -> bool {
-        self.plan.recovery != RecoveryDetection::Disabled
+        self.plan.recovery != LostSessionDetection::Disabled
     }
 
     /// The times at which each peer, or a NAT on the path to it, last lost session state. A loss that is detected later
     /// may have an earlier time.
     pub(crate) fn state_loss_times(&self) -> impl Iterator<Item = Instant> {
         let paths = self.paths.iter();
-        let times = |it: &PathState| [it.sessions_lost_at, it.nat_remapped_at, it.taken_over_at];
+        let times = |it: &PathState| {
+            [
+                it.peer_lost_sessions_at,
+                it.nat_remapped_at,
+                it.peer_takeover_at,
+            ]
+        };
         paths.flat_map(move |it| times(&it.state)).flatten()
     }
 
@@ -73,7 +79,7 @@ impl Peers {
     }
 
     /// The paths that end at the address `local` of `interface`.
-    pub(crate) fn paths_at(
+    pub(crate) fn paths_with_local_address(
         &self,
         interface: Giid,
         local: IpAddr,
@@ -89,9 +95,9 @@ impl Peers {
         (interface, local): (Giid, IpAddr),
         (peer, remote): (&str, IpAddr),
     ) -> Option<&PathSnapshot> {
-        let paths = self.paths_at(interface, local);
+        let paths = self.paths_with_local_address(interface, local);
         let mut paths = paths.filter(|it| it.plan.peer.as_str() == peer);
-        let exact = paths.clone().find(|it| it.leads_to(remote));
+        let exact = paths.clone().find(|it| it.has_remote_address(remote));
         exact.or_else(|| paths.next().filter(|_| paths.next().is_none()))
     }
 
@@ -109,15 +115,15 @@ impl PathSnapshot {
 
     /// The path's ID, which both routers compute identically.
     pub(crate) fn id(&self) -> PathId {
-        let observed = self.state.observed_local;
+        let observed = self.state.local_seen_by_peer;
         let own = observed.map_or(self.plan.local, |it| it.ip);
         svr::waypoint::path_id([own, self.state.remote.ip])
     }
 
     /// Whether the peer receives this router's BFD packets with their original source address and port, so that there
     /// is no NAT.
-    pub(crate) fn is_direct(&self) -> bool {
-        self.state.observed_local == Some(Endpoint::new(self.plan.local, PORT))
+    pub(crate) fn is_without_nat(&self) -> bool {
+        self.state.local_seen_by_peer == Some(Endpoint::new(self.plan.local, PORT))
     }
 
     /// The keepalive interval of a session carried in UDP on this path; `None` if it needs none. An encrypted session
@@ -126,12 +132,12 @@ impl PathSnapshot {
         self.plan.nat_keepalive_interval.filter(|_| {
             self.state.supports_health_checks()
                 && self.state.status != Status::Down
-                && (is_encrypted || !self.is_direct())
+                && (is_encrypted || !self.is_without_nat())
         })
     }
 
     /// Whether `remote` is the peer's observed or configured address.
-    pub(crate) fn leads_to(&self, remote: IpAddr) -> bool {
+    pub(crate) fn has_remote_address(&self, remote: IpAddr) -> bool {
         self.state.remote.ip == remote || self.plan.remote == remote
     }
 }

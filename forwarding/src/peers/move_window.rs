@@ -13,12 +13,12 @@ const ACK_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Flow control for one shard's moves of sessions to another SVR path: counts those that the peer has not acknowledged.
 #[derive(Debug, Default)]
-pub(crate) struct MoveWindow {
+pub(crate) struct PathMoveWindow {
     unacked: usize,
     expires_at: Instant,
 }
 
-impl MoveWindow {
+impl PathMoveWindow {
     pub(crate) fn on_sent(&mut self, now: Instant) {
         if now >= self.expires_at {
             self.unacked = 0;
@@ -32,7 +32,7 @@ impl MoveWindow {
 
     /// If this shard's share of the window is full, the time until which it must pause moves unless acknowledgements
     /// arrive.
-    pub(crate) fn closed_until(&self, shards: usize) -> Option<Instant> {
+    pub(crate) fn full_until(&self, shards: usize) -> Option<Instant> {
         (self.unacked * shards >= MAX_UNACKED_MOVES).then_some(self.expires_at)
     }
 }

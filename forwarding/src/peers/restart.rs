@@ -11,9 +11,9 @@ use types::{Name, SessionChange};
 /// The SVR peers whose sessions were replicated to this node. In the packet path, only outgoing BFD packets take the
 /// lock.
 #[derive(Debug, Default)]
-pub(crate) struct InheritedPeers(Mutex<BTreeSet<Name>>);
+pub(crate) struct PeersWithReplicatedSessions(Mutex<BTreeSet<Name>>);
 
-impl InheritedPeers {
+impl PeersWithReplicatedSessions {
     /// Records the peers named in session changes replicated from the active node.
     pub(crate) fn record_changes(&self, changes: &[SessionChange]) {
         self.add(changes.iter().filter_map(|change| match change {

@@ -24,7 +24,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         let evicted = self.evict(key, shortage).ok_or(drop_reason_of(shortage))?;
         self.state.ended_sessions.push(evicted);
-        self.state.release_ended(self.env);
+        self.state.release_ended_translations(self.env);
         Ok(())
     }
 
@@ -39,7 +39,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             .log_session_end(session, (!is_closed).then_some(Ending::Evicted), &*self.out);
         let record = self.state.table.remove(slot)?;
         let why = if is_closed {
-            Ending::of_expired(&record)
+            Ending::of_expired_session(&record)
         } else {
             Ending::Evicted
         };

@@ -175,7 +175,7 @@ const fn advertisement_kind(flags: AdvertisementFlags) -> Option<MessageKind> {
 }
 
 fn is_unicast_mac(mac: MacAddr) -> bool {
-    !mac.is_group() && mac != MacAddr::ZERO
+    !mac.is_multicast_or_broadcast() && mac != MacAddr::ZERO
 }
 
 fn is_unicast(ip: IpAddr) -> bool {

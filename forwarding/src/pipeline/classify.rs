@@ -22,7 +22,7 @@ use super::{Packet, Pipeline};
 use crate::model::plan::Interface;
 use crate::state::outbox::{Outbox, PipelineStage, QueuedFrame};
 use crate::state::steering::SteeringMode;
-use crate::stats::sessions::{Transport, UntimedSetup};
+use crate::stats::sessions::{PendingSetupTiming, Transport};
 
 /// The ingress interface, flow keys and next hops of a new session.
 pub(super) struct SessionSetup {
@@ -88,7 +88,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             if matches!(path, Err(DropReason::NoRoute)) {
                 self.send_icmp_error(packet, ErrorCause::NoRoute);
             }
-            self.setup_local_session(interface, key, path?)?
+            self.setup_non_svr_session(interface, key, path?)?
         };
         let slot = self.insert_session(setup, &verdict, segment)?;
         let direction = Direction::Forward;
@@ -113,7 +113,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Allocates the NAT translation and builds the setup of a session that involves no SVR peer.
-    fn setup_local_session(
+    fn setup_non_svr_session(
         &mut self,
         interface: &Interface,
         key: &FlowKey,
@@ -173,7 +173,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Records the outcome of a session setup. The worker measures its duration at the end of the loop iteration.
     pub(super) fn record_setup(&mut self, protocol: Protocol, is_opened: bool) {
-        self.state.untimed_setups.push(UntimedSetup {
+        self.state.untimed_setups.push(PendingSetupTiming {
             transport: Transport::of(protocol),
             is_opened,
             started_at: self.env.now,
@@ -228,8 +228,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         } else {
             SessionSyncState::CatchingUp
         };
-        if sync_state != SessionSyncState::CatchingUp && self.state.orphan_connections.insert(key) {
-            self.env.counters.orphan_connections.add(1);
+        if sync_state != SessionSyncState::CatchingUp && self.state.tcp_without_session.insert(key)
+        {
+            self.env.counters.tcp_without_session.add(1);
         }
         match (verdict.enforcement, sync_state) {
             // The session may still arrive by replication. A new one would get another NAT port, and a reset would end

@@ -33,7 +33,7 @@ pub(super) struct CurrentPath {
 /// The service and egress path of a flow, before firewall rules and the access policy apply.
 #[derive(Clone, Copy)]
 pub(crate) struct Delivery<'a> {
-    pub(crate) selection: Classification<'a>,
+    pub(crate) classification: Classification<'a>,
     /// The chosen egress path; `None` without a route, and for a service that an SVR peer delivers.
     pub(crate) egress: Option<Egress<'a>>,
     /// Why no service delivers the flow. Then only a firewall rule can allow it, and `egress` is from the FIB.
@@ -130,7 +130,7 @@ impl<'a> Decider<'a> {
     }
 
     /// Decides policy and route, without return path and source NAT, for either end of a session between SVR peers.
-    pub(super) fn decide_peered(
+    pub(super) fn decide_svr_flow(
         self,
         from: &PolicyIngress<'a>,
         key: &FlowKey,
@@ -139,7 +139,10 @@ impl<'a> Decider<'a> {
         let delivery = self.select_delivery(from, key, current);
         let verdict = self.authorize(from.interface, key, &delivery, current)?;
         // Peers agree on a session by its service, so a rule alone cannot open one.
-        let matched = delivery.selection.service.ok_or(DropReason::NoService)?;
+        let matched = delivery
+            .classification
+            .service
+            .ok_or(DropReason::NoService)?;
         let service = &matched.service.name;
         Ok((Verdict { service, ..verdict }, delivery))
     }
@@ -171,7 +174,7 @@ impl<'a> Decider<'a> {
 
     /// Checks whether the router address `own` accepts packets from `interface` by default. Inside addresses are hidden
     /// from uplinks.
-    pub(crate) fn check_exposure(
+    pub(crate) fn check_default_local_access(
         self,
         interface: &Interface,
         own: OwnAddress,
@@ -191,7 +194,7 @@ impl<'a> Decider<'a> {
         key: &FlowKey,
         current: Option<CurrentPath>,
     ) -> Delivery<'a> {
-        let classified = self.service_key(key);
+        let classified = self.key_for_service_match(key);
         let selection = self.policy().classify_flow(from, &classified);
         let egress = self.choose_egress(selection, &classified, current);
         self.delivery_via(selection, key, egress)
@@ -201,16 +204,19 @@ impl<'a> Decider<'a> {
     /// mappings.
     pub(crate) fn delivery_via(
         self,
-        selection: Classification<'a>,
+        classification: Classification<'a>,
         key: &FlowKey,
         egress: Option<Egress<'a>>,
     ) -> Delivery<'a> {
         let mapped = self.policy().nat().to_inside_address(key.dst.ip);
-        let classified = mapped.map_or(*key, |_| self.service_key(key));
+        let classified = mapped.map_or(*key, |_| self.key_for_service_match(key));
         let mut delivery = Delivery {
-            selection,
+            classification,
             egress,
-            no_service_reason: selection.service.is_none().then_some(DropReason::NoService),
+            no_service_reason: classification
+                .service
+                .is_none()
+                .then_some(DropReason::NoService),
             drop_reason: None,
         };
         self.apply_fib(&mut delivery, classified.dst);
@@ -235,7 +241,7 @@ impl<'a> Decider<'a> {
             matches!(service.route, Route::ServiceRoutes(_) | Route::SvrPeers(_))
                 && egress.is_none_or(|it| it.destination == destination)
         };
-        let matched = delivery.selection.service;
+        let matched = delivery.classification.service;
         let Some(matched) = matched.filter(|it| is_unchecked(it.service)) else {
             return;
         };
@@ -277,18 +283,22 @@ impl<'a> Decider<'a> {
         let flow = Flow {
             ingress,
             egress: path.map(|(hop, _)| hop.interface),
-            tenant: delivery.selection.tenant,
-            key: path.map_or_else(|| self.service_key(key), |(_, dst)| FlowKey { dst, ..*key }),
+            tenant: delivery.classification.tenant,
+            key: path.map_or_else(
+                || self.key_for_service_match(key),
+                |(_, dst)| FlowKey { dst, ..*key },
+            ),
         };
         let (policy, no_service) = (self.policy(), delivery.no_service_reason);
-        let verdict = policy.authorize(delivery.selection, (&flow, key.dst.port), no_service)?;
+        let verdict =
+            policy.authorize(delivery.classification, (&flow, key.dst.port), no_service)?;
         let refusal = delivery.drop_reason.map(Refusal::from);
         refusal.map_or(Ok(verdict), Err)
     }
 
     /// `key` as used for service matching: a 1:1 NAT destination is replaced by its inside address. Otherwise access to
     /// the Internet would include the mapped hosts.
-    pub(crate) fn service_key(self, key: &FlowKey) -> FlowKey {
+    pub(crate) fn key_for_service_match(self, key: &FlowKey) -> FlowKey {
         let mapped = self.policy().nat().to_inside_address(key.dst.ip);
         let dst = mapped.map_or(key.dst, |(_, local)| Endpoint::new(local, key.dst.port));
         FlowKey { dst, ..*key }
@@ -311,7 +321,7 @@ impl<'a> Decider<'a> {
         // No host has a NAT address, and a 1:1 prefix may include the router's own address.
         let is_hostless = match self.topology.own_address(destination.ip) {
             Some(_) => is_redirected,
-            None => rules.is_proxied(forward.interface, destination.ip),
+            None => rules.has_proxy_arp_for(forward.interface, destination.ip),
         };
         if is_hostless {
             return Err(DropReason::UnsolicitedInbound);
@@ -321,10 +331,12 @@ impl<'a> Decider<'a> {
         let reverse = if is_pinned {
             self.reply_hop(interface, key)?
         } else {
-            self.return_hop(interface, key)?
+            self.relaxed_rpf_hop(interface, key)?
         };
         let hops = Hops { forward, reverse };
-        if !is_redirected && self.is_uplink_relay(interface, key, delivery.selection.tenant, hops) {
+        if !is_redirected
+            && self.is_uplink_relay(interface, key, delivery.classification.tenant, hops)
+        {
             return Err(DropReason::RelayDenied);
         }
         let external = match rules.to_public_address(ingress, forward.interface, key.src.ip) {
@@ -362,7 +374,7 @@ impl<'a> Decider<'a> {
         let rules = self.policy().nat().interface(hop.interface);
         let address = match pool.or_else(|| rules?.default_pool.as_deref()) {
             Some(pool) => pool
-                .address_for(delivery.selection.tenant, key.src.ip)
+                .address_for(delivery.classification.tenant, key.src.ip)
                 .ok_or(DropReason::NatNoPool)?,
             None if egress.plan.source_nat => {
                 let source = egress.source_for(hop.neighbor);
@@ -376,7 +388,7 @@ impl<'a> Decider<'a> {
 
 impl<'a> Delivery<'a> {
     pub(crate) fn service(&self) -> Option<&'a session::policy::Service> {
-        let matched = self.selection.service?;
+        let matched = self.classification.service?;
         self.no_service_reason.is_none().then_some(matched.service)
     }
 

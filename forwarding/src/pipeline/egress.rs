@@ -11,7 +11,7 @@ use wire::icmp::ErrorCause;
 use wire::{Payload, build, rewrite};
 
 use super::{Outcome, Packet, Pipeline};
-use crate::io::gso::seed_checksum;
+use crate::io::gso::write_pseudo_header_checksum;
 use crate::io::port::Offload;
 use crate::model::plan::PortIndex;
 use crate::neighbors::table::NeighborKey;
@@ -97,7 +97,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         if let Offload::Segments(segments) = packet.offload {
             let addresses = (leaving.src.ip, leaving.dst.ip);
-            seed_checksum(packet.frame, &packet.ip, addresses, segments)?;
+            write_pseudo_header_checksum(packet.frame, &packet.ip, addresses, segments)?;
         }
         self.record_packet(packet, hit, segment);
         // The fast path would deliver later replies of a service-ping to the host.
@@ -151,7 +151,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         match env.neighbors.get(&neighbor) {
             Some(known) => Ok(EgressMode::Transmit {
                 egress: egress.port,
-                dst: known.use_mac(),
+                dst: known.mac_and_mark_used(),
                 src: env.source_mac(egress, egress.forwarding_mac(dst)),
                 size,
             }),
@@ -251,7 +251,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             && self.state.last_sent_epoch[group] != Some(epoch)
         {
             self.state.last_sent_epoch[group] = Some(epoch);
-            if self.env.shared.claim_first_packet(group, epoch) {
+            if self.env.shared.claim_first_packet_report(group, epoch) {
                 self.out.report_first_packet(group, epoch);
             }
         }

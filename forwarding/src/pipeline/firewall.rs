@@ -71,7 +71,7 @@ impl BatchEnv {
             // A later fragment has no ports. Linux discards it unless the first fragment was admitted.
             let flow = decider.local_flow(interface, &key);
             let firewall = decider.policy().firewall();
-            return default.or_else(|it| firewall.may_allow(&flow).then_some(()).ok_or(it));
+            return default.or_else(|it| firewall.allows_some_ports(&flow).then_some(()).ok_or(it));
         }
         let rule = decider.decide_local(interface, &key, default);
         let rule = rule.map_err(|it| self.record_refusal(&from, &key, it))?;
@@ -94,11 +94,11 @@ impl BatchEnv {
         (ingress, tenant): FlowOrigin<'_>,
         key: &FlowKey,
         rule: &FirewallRule,
-        refusal: Option<DropReason>,
+        drop_reason: Option<DropReason>,
     ) {
         let mut log = self.counters.flow_log.lock();
-        if refusal == Some(DropReason::FirewallRateLimited) {
-            log.hits.count_limited(tenant, &rule.label);
+        if drop_reason == Some(DropReason::FirewallRateLimited) {
+            log.hits.count_rate_limit_drop(tenant, &rule.label);
         } else {
             log.hits.count_decision(tenant, Some(&rule.label));
         }
@@ -106,7 +106,7 @@ impl BatchEnv {
             log.rules.push(rule.number, || RuleEvent {
                 unix_ms: self.unix_ms,
                 rule: rule.number,
-                refusal,
+                drop_reason,
                 ingress,
                 tenant: tenant.cloned(),
                 key: *key,
@@ -137,7 +137,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !is_opening && !groups.all(is_settled) {
             return;
         }
-        if self.state.may_send_error(env)
+        if self.state.may_send_icmp_error(env)
             && build::tcp_reset(&mut self.state.frame_buffer, &packet.ip)
         {
             self.send_generated(interface);

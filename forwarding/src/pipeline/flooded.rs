@@ -38,7 +38,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let hit = self.state.table.lookup(key).ok_or(DropReason::Standby)?;
         let session = self.state.table.get(hit.slot).ok_or(DropReason::Standby)?;
         let passes = self.accepts_flooded(interface, packet)
-            && session.is_steady()
+            && session.is_established_and_offloadable()
             && session.svr_state().is_none()
             && session.ingress_interface(hit.direction) == interface.plan.giid;
         match tcp_segment(&packet.ip) {
@@ -50,8 +50,8 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     fn accepts_flooded(&self, interface: &Interface, packet: &Packet<'_>) -> bool {
-        self.env.shared.forwards_flooded[interface.plan.group].load(Ordering::Relaxed)
-            && !self.env.roles.forwards_any()
+        self.env.shared.standby_forwards_flooded[interface.plan.group].load(Ordering::Relaxed)
+            && !self.env.roles.is_any_forwarding()
             && packet.ip.fragment.is_none()
             && !matches!(packet.ip.payload, Payload::IcmpError(_))
     }

@@ -54,7 +54,7 @@ impl BatchEnv {
         if verdict.firewall_rule.is_none() {
             log.hits.count_decision(verdict.tenant, Some(verdict.rule));
         }
-        if let Some(session) = session.filter(|_| self.recorded.starts) {
+        if let Some(session) = session.filter(|_| self.record_selection.starts) {
             let record = FlowRecord::of_session(FlowEvent::Start, session.record(), self.unix_ms);
             log.queue.push(record);
         }
@@ -68,18 +68,18 @@ impl BatchEnv {
         why: Option<Ending>,
         out: &impl Outbox,
     ) {
-        if !self.recorded.ends {
+        if !self.record_selection.ends {
             return;
         }
         let volumes = [Direction::Forward, Direction::Reverse].map(|direction| {
-            let mut volume = session.volume(direction);
+            let mut volume = session.traffic_counts(direction);
             if session.is_offloaded(direction) {
                 volume.add(fast_path_usage(out, session, direction).volume);
             }
             volume
         });
         let record = session.record();
-        let event = FlowEvent::End(why.unwrap_or(Ending::of_expired(&record)), volumes);
+        let event = FlowEvent::End(why.unwrap_or(Ending::of_expired_session(&record)), volumes);
         let record = FlowRecord::of_session(event, record, self.unix_ms);
         self.counters.flow_log.lock().queue.push(record);
     }
@@ -97,7 +97,7 @@ impl BatchEnv {
     pub(super) fn log_drop(&self, from: &PolicyIngress<'_>, key: &FlowKey, reason: DropReason) {
         let policy = &self.topology.plan.policy;
         let is_transit = !self.topology.is_own(key.dst.ip) || policy.matches_port_forward(key);
-        let selection = policy.classify_flow(from, &self.decider().service_key(key));
+        let selection = policy.classify_flow(from, &self.decider().key_for_service_match(key));
         let tenant = selection.tenant;
         let service = selection.service.map(|it| it.service);
         let is_denied = reason == DropReason::AccessDenied;
@@ -130,7 +130,7 @@ impl BatchEnv {
         {
             log.hits.count_decision(tenant, None);
         }
-        if self.recorded.denials && (is_firewall_drop || DENIAL_REASONS.contains(&reason)) {
+        if self.record_selection.denials && (is_firewall_drop || DENIAL_REASONS.contains(&reason)) {
             log.queue.push_denial(&drop);
         }
         log.drops.add(drop);

@@ -29,12 +29,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             interface.source_for(packet.ip.src).map(|it| it.ip)
         };
         let Some(source) = source else { return };
-        if !self.state.may_send_error(env) {
+        if !self.state.may_send_icmp_error(env) {
             return;
         }
         let scratch = &mut self.state.frame_buffer;
         if build::icmp_error(scratch, packet.frame, &packet.ip, cause, source).is_ok()
-            && !env.take_own_ping_error(scratch)
+            && !env.take_generated_ping_error(scratch)
         {
             self.send_generated(interface);
         }

@@ -17,8 +17,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         ip: &IpPacket,
     ) -> Result<(), DropReason> {
-        if ip.dst_mac.is_group() {
-            return check_group_frame(ip);
+        if ip.dst_mac.is_multicast_or_broadcast() {
+            return check_multicast_frame(ip);
         }
         if ip.dst_mac == interface.mac {
             return Ok(());
@@ -28,7 +28,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         // A node that is active for another group may have solicited a neighbour through the other node's link.
         let is_ndp_reply =
-            || matches!(ip.payload, Payload::Ndp(_)) && self.env.roles.forwards_any();
+            || matches!(ip.payload, Payload::Ndp(_)) && self.env.roles.is_any_forwarding();
         if self.env.role_on(interface).is_forwarding() || is_ndp_reply() {
             Ok(())
         } else {
@@ -40,7 +40,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     pub(super) fn serves_address(&self, own: OwnAddress) -> bool {
         match own.kind {
             AddressKind::Local => true,
-            AddressKind::Virtual => self.env.roles.forwards_any(),
+            AddressKind::Virtual => self.env.roles.is_any_forwarding(),
         }
     }
 
@@ -53,7 +53,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
 /// Checks a frame with a multicast or broadcast MAC address. Only Neighbor Discovery and VRRP (handled by the heartbeat
 /// thread) pass. Unicast packets in such frames are dropped (RFC 1122 §3.3.6).
-fn check_group_frame(ip: &IpPacket) -> Result<(), DropReason> {
+fn check_multicast_frame(ip: &IpPacket) -> Result<(), DropReason> {
     let passes = matches!(ip.payload, Payload::Ndp(_) | Payload::Vrrp);
     passes.then_some(()).ok_or(DropReason::Multicast)
 }

@@ -10,7 +10,7 @@ use super::egress::mtu_fit;
 use super::ingress::check_addresses;
 use super::punt::{finalize_frame, flow_of};
 use super::{Outcome, Packet, Pipeline};
-use crate::io::gso::seed_checksum;
+use crate::io::gso::write_pseudo_header_checksum;
 use crate::io::port::Offload;
 use crate::model::plan::{AddressKind, Interface};
 use crate::model::scope::is_link_local_v6;
@@ -34,7 +34,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         if ip.dst.is_multicast() {
             return Ok(Outcome::Consumed);
         }
-        let hop = env.route_from_service(&flow).ok_or(DropReason::NoRoute)?;
+        let hop = env
+            .next_hop_for_local_packet(&flow)
+            .ok_or(DropReason::NoRoute)?;
         let egress = env.egress_of(hop)?;
         let src = if env.topology.is_own(ip.src) {
             ip.src
@@ -58,10 +60,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             rewrite::translate(packet.frame, &ip, source, flow.dst)?;
         }
         if let Offload::Segments(segments) = packet.offload {
-            seed_checksum(packet.frame, &ip, (src, ip.dst), segments)?;
+            write_pseudo_header_checksum(packet.frame, &ip, (src, ip.dst), segments)?;
         }
         let mac = env.source_mac(egress, egress.mac_for(own.kind, ip.dst));
-        rewrite::set_macs(packet.frame, known.use_mac(), mac);
+        rewrite::set_macs(packet.frame, known.mac_and_mark_used(), mac);
         self.transmit(packet, egress.port, mtu_fit(packet, egress.plan.mtu))?;
         Ok(Outcome::Sent)
     }
@@ -103,7 +105,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 let neighbor =
                     self.next_hop_via(interface, (src, packet.ip.dst), packet.ip.protocol)?;
                 match self.env.neighbors.get(&neighbor) {
-                    Some(known) => known.use_mac(),
+                    Some(known) => known.mac_and_mark_used(),
                     None => return self.queue_for_neighbor(neighbor, packet),
                 }
             }
@@ -139,7 +141,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 impl BatchEnv {
     /// The next hop for a packet that a local service sends. Prefers the interface of the source address, so that a
     /// reply leaves by the uplink of its request.
-    pub(crate) fn route_from_service(&self, flow: &FlowKey) -> Option<Hop> {
+    pub(crate) fn next_hop_for_local_packet(&self, flow: &FlowKey) -> Option<Hop> {
         let (topology, decider) = (&self.topology, self.decider());
         let through = |interface| decider.reply_hop(interface, &flow.reversed()).ok();
         let home = topology.interface_with_address(flow.src.ip);

@@ -57,7 +57,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(Outcome::Consumed);
         }
         if is_request(&packet.ip, own) {
-            let exposure = self.env.decider().check_exposure(interface, own);
+            let exposure = self
+                .env
+                .decider()
+                .check_default_local_access(interface, own);
             self.env.check_local_rules(interface, packet, exposure)?;
         }
         match packet.ip.payload {
@@ -116,7 +119,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 /// Whether a packet is BFD or a probe reply, which the heartbeat thread receives on its own socket.
 fn is_for_heartbeat_thread(ip: &IpPacket, own: OwnAddress) -> bool {
     !own.is_nat_address
-        && (matches!(ip.payload, Payload::Udp { .. }) && wire::bfd::is_control(ip)
+        && (matches!(ip.payload, Payload::Udp { .. }) && wire::bfd::is_control_packet(ip)
             || matches!(
                 ip.payload,
                 Payload::Echo { request: false, .. } | Payload::Tcp { .. }

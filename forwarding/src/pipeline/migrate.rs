@@ -23,7 +23,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if self.state.table.lookup(key).is_some() {
             return Ok(None);
         }
-        if former == self.env.index {
+        if former == self.env.shard_index {
             if let Some(session) = self.state.migration.take_session(key) {
                 self.state
                     .accept_migrated(vec![session], self.env, self.out);

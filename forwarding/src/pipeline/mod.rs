@@ -179,7 +179,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if self.punt_on_arrival(interface, packet)? {
             return Ok(Outcome::Consumed);
         }
-        let is_group = packet.ip.dst_mac.is_group();
+        let is_group = packet.ip.dst_mac.is_multicast_or_broadcast();
         if is_group && let Some(outcome) = self.handle_multicast(interface, packet)? {
             return Ok(outcome);
         }
@@ -208,7 +208,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if self.env.take_probe_reply(packet) || self.env.take_local_ping_response(packet) {
             return Ok(Outcome::Consumed);
         }
-        if !self.env.roles.forwards_any() {
+        if !self.env.roles.is_any_forwarding() {
             return self.handle_on_standby(interface, packet);
         }
         if packet.ip.fragment.is_some() {

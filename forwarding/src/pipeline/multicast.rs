@@ -13,7 +13,7 @@ use super::egress::mtu_fit;
 use super::ingress::check_source;
 use super::punt::{finalize_frame, flow_of};
 use super::{Outcome, Packet, Pipeline};
-use crate::io::gso::seed_checksum;
+use crate::io::gso::write_pseudo_header_checksum;
 use crate::io::port::Offload;
 use crate::model::plan::Interface;
 use crate::state::outbox::Outbox;
@@ -26,7 +26,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Option<Outcome>, DropReason> {
-        if wire::membership::is_message(packet.frame, &packet.ip) {
+        if wire::membership::is_igmp_or_mld(packet.frame, &packet.ip) {
             let is_query = wire::membership::is_query(packet.frame, &packet.ip);
             if is_query {
                 self.out.report_multicast_query(interface.plan.giid);
@@ -71,7 +71,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !table.plan.is_enabled((ingress, family)) {
             return Err(DropReason::Multicast);
         }
-        if !env.roles.forwards_any() {
+        if !env.roles.is_any_forwarding() {
             return Err(DropReason::Standby);
         }
         table.plan.check_sender(ingress, &ip)?;
@@ -84,7 +84,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         finalize_frame(packet)?;
         if let Offload::Segments(segments) = packet.offload {
-            seed_checksum(packet.frame, &ip, (ip.src, ip.dst), segments)?;
+            write_pseudo_header_checksum(packet.frame, &ip, (ip.src, ip.dst), segments)?;
         }
         let (route, upstream) = (table.lookup(ip.src, ip.dst), table.plan.upstream(family));
         if table.plan.uses_pim(family) {
@@ -93,7 +93,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 return Err(DropReason::MartianSource);
             }
         } else if !(upstream == Some(ingress) && self.is_external_source(&ip)) {
-            env.decider().reverse_hop(interface, &flow_of(&ip))?;
+            env.decider().strict_rpf_hop(interface, &flow_of(&ip))?;
         }
         // Local streams also go upstream (RFC 4605 §4.2), unless that would bypass source NAT.
         let upstream = upstream.filter(|it| {

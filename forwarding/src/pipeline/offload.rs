@@ -4,13 +4,13 @@ use session::table::{Session, SessionMatch};
 
 use super::{Packet, Pipeline};
 use crate::fast_path::FlowEntry;
-use crate::state::offload::{peer_waypoint_address, required_groups};
+use crate::state::offload::{peer_waypoint_address, required_redundancy_groups};
 use crate::state::outbox::{Outbox, PipelineStage};
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Offloads the flow of a forwarded packet, if the session table allows it.
     pub(super) fn offload_flow(&mut self, packet: &Packet<'_>, hit: SessionMatch) {
-        let Some(generation) = self.env.generation else {
+        let Some(generation) = self.env.fast_path_generation else {
             return;
         };
         let plain = packet.ip.fragment.is_none() && packet.stage != PipelineStage::Hairpin;
@@ -26,7 +26,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 ingress_key: session.key(hit.direction),
                 egress_key: session.outgoing_key(hit.direction),
                 waypoint: peer_waypoint_address(session, hit.direction),
-                groups: required_groups(env, session, hit.direction),
+                groups: required_redundancy_groups(env, session, hit.direction),
                 neighbor: session.hop(hit.direction).into(),
             }
         };

@@ -39,7 +39,7 @@ impl BatchEnv {
     }
 
     /// Consumes an ICMP error that the router itself has built, if it refers to a service-ping.
-    pub(super) fn take_own_ping_error(&self, frame: &[u8]) -> bool {
+    pub(super) fn take_generated_ping_error(&self, frame: &[u8]) -> bool {
         matches!(parse(frame), Ok(Frame::Ip(ip)) if self.deliver_ping_response(frame, &ip, &flow_of(&ip), 0))
     }
 

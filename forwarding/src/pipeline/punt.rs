@@ -40,7 +40,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             _ => return Ok(false),
         };
-        if !ip.dst_mac.is_group() {
+        if !ip.dst_mac.is_multicast_or_broadcast() {
             self.check_ingress(interface, ip)?;
         }
         Ok(ip.fragment.is_none() && self.punt_to_service(service, interface, packet)?)

@@ -22,9 +22,9 @@ impl Decider<'_> {
 
     /// The next hop of replies that should leave by `interface`: its route to the source, its gateway, or an equivalent interface.
     pub(crate) fn reply_hop(self, interface: &Interface, key: &FlowKey) -> Result<Hop, DropReason> {
-        self.reverse_hop(interface, key)
+        self.strict_rpf_hop(interface, key)
             .or_else(|reason| self.reply_gateway(interface, key).ok_or(reason))
-            .or_else(|_| self.return_hop(interface, key))
+            .or_else(|_| self.relaxed_rpf_hop(interface, key))
     }
 
     /// The gateway of `interface`, unless the source belongs to an internal or a blackholed network.
@@ -60,7 +60,7 @@ impl Decider<'_> {
     }
 
     /// The route back to the source through the ingress interface: the strict reverse path check of RFC 3704.
-    pub(crate) fn reverse_hop(
+    pub(crate) fn strict_rpf_hop(
         self,
         interface: &Interface,
         key: &FlowKey,
@@ -70,15 +70,15 @@ impl Decider<'_> {
     }
 
     /// The route back to the source, through the ingress interface or an equivalent one.
-    pub(crate) fn return_hop(
+    pub(crate) fn relaxed_rpf_hop(
         self,
         interface: &Interface,
         key: &FlowKey,
     ) -> Result<Hop, DropReason> {
-        self.reverse_hop(interface, key).or_else(|reason| {
+        self.strict_rpf_hop(interface, key).or_else(|reason| {
             let is_equivalent = |giid| {
                 let other = self.topology.by_giid(giid);
-                other.is_some_and(|it| self.are_equivalent(interface, it, key.src.ip))
+                other.is_some_and(|it| self.have_same_tenant_and_nat(interface, it, key.src.ip))
             };
             let hop = self.route(key.src.ip, key, is_equivalent);
             // A host of a connected subnet cannot be behind another interface.
@@ -88,7 +88,7 @@ impl Decider<'_> {
 
     /// Whether `source` gets the same tenant and NAT on the interface `one` as on `other`, so that it gains no access
     /// by arriving on either.
-    fn are_equivalent(self, one: &Interface, other: &Interface, source: IpAddr) -> bool {
+    fn have_same_tenant_and_nat(self, one: &Interface, other: &Interface, source: IpAddr) -> bool {
         let policy = &self.topology.plan.policy;
         let tenant = policy.tenant(&ingress_of(one), source);
         let is_internet = || {

@@ -48,7 +48,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// that was kept on `dead` only because of its source NAT address.
     pub(crate) fn has_other_next_hop(&mut self, packet: &Packet<'_>, dead: NeighborKey) -> bool {
         let key = packet.ip.flow_key();
-        let Some(key) = key.filter(|_| self.env.roles.forwards_any()) else {
+        let Some(key) = key.filter(|_| self.env.roles.is_any_forwarding()) else {
             return false;
         };
         let is_dead = |hop: Hop| NeighborKey::from(hop) == dead;
@@ -117,7 +117,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.env.count_session_end(&record, reason);
             self.state.ended_sessions.push(record);
         }
-        self.state.release_ended(self.env);
+        self.state.release_ended_translations(self.env);
     }
 }
 

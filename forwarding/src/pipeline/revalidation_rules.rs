@@ -147,7 +147,7 @@ impl<'a> Decider<'a> {
         let is_offered = egress.hop.interface == hop.interface
             || match best.service().map(|it| &it.route) {
                 Some(Route::ServiceRoutes(_)) => self
-                    .all_egresses(best.selection, &self.service_key(key))
+                    .all_egresses(best.classification, &self.key_for_service_match(key))
                     .iter()
                     .any(|it| it.hop.interface == hop.interface),
                 // The FIB holds only the best route, so any uplink counts as a path of an Internet service.
@@ -163,7 +163,7 @@ impl<'a> Decider<'a> {
             destination,
             ..egress
         };
-        let delivery = self.delivery_via(best.selection, key, Some(kept));
+        let delivery = self.delivery_via(best.classification, key, Some(kept));
         let authorize = || self.authorize(session.ingress, key, &delivery, None);
         is_offered && authorize().is_ok()
     }

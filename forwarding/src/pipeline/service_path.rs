@@ -100,7 +100,7 @@ impl<'a> Decider<'a> {
     pub(super) fn uplink_hop(self, key: &FlowKey) -> Option<Hop> {
         let best = self.lookup_route(key.dst.ip);
         let is_routed = best.is_some_and(|it| it.prefix.prefix_len() > 0);
-        let routes = self.policy().routes_to(key);
+        let routes = self.policy().service_routes_for(key);
         let routes = routes.filter(|it| !is_routed && !it.has_nat_target())?;
         // Later fragments have no port, and must take the same uplink.
         let portless = FlowKey {

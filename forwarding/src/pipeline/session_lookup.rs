@@ -17,7 +17,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
-        if !self.env.roles.forwards_any() {
+        if !self.env.roles.is_any_forwarding() {
             return self.forward_flooded(interface, packet, key);
         }
         if let Payload::IcmpError(error) = packet.ip.payload {
@@ -103,7 +103,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::MartianSource);
         }
         let key = session.key(hit.direction);
-        self.env.decider().return_hop(interface, &key).map(drop)
+        self.env
+            .decider()
+            .relaxed_rpf_hop(interface, &key)
+            .map(drop)
     }
 }
 

@@ -29,8 +29,9 @@ impl BatchEnv {
     /// The MAC address for proxy ARP and ND replies about a NAT address that no interface has; `None` on standby.
     pub(super) fn proxy_mac(&self, interface: &Interface, address: IpAddr) -> Option<MacAddr> {
         let rules = self.topology.plan.policy.nat();
-        (self.role_on(interface).is_forwarding() && rules.is_proxied(interface.plan.giid, address))
-            .then(|| interface.forwarding_mac(address))
+        (self.role_on(interface).is_forwarding()
+            && rules.has_proxy_arp_for(interface.plan.giid, address))
+        .then(|| interface.forwarding_mac(address))
     }
 }
 
@@ -121,7 +122,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let wants_blocks = nat.take_port_shortage();
         drop(nat);
-        self.state.low_port_addresses.extend(wants_blocks);
+        self.state.addresses_low_on_ports.extend(wants_blocks);
         if mapping != Err(DropReason::NatExhausted) {
             return mapping;
         }

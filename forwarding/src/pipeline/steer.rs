@@ -79,7 +79,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
         stage: PipelineStage,
     ) -> Result<Option<Outcome>, DropReason> {
-        if to == self.env.index {
+        if to == self.env.shard_index {
             return Ok(None);
         }
         let input = InputFrame {

@@ -37,7 +37,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             ingress: Some(interface.plan.name.clone()),
             tenant: policy.tenant(&ingress_of(interface), key.src.ip).cloned(),
             is_interface_tenant: interface.plan.tenant.is_some(),
-            is_standby: !env.roles.forwards_any() || self.would_be_owned_by_peer(interface, key),
+            is_standby: !env.roles.is_any_forwarding()
+                || self.would_be_owned_by_peer(interface, key),
             session: known.and_then(|hit| Some(self.state.table.get(hit.slot)?.id())),
             ..Trace::default()
         };
@@ -68,7 +69,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             Some(_) | None => steering.owner_shard(key, self.classify_arrival(interface, key)),
         };
-        owner == self.env.index
+        owner == self.env.shard_index
     }
 
     /// Fills `trace` from an existing session. Returns the session's next hop, and whether that is live.
@@ -119,8 +120,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         if env.topology.is_own(key.src.ip) {
             return Err(DropReason::MartianSource);
         }
-        let selection =
-            policy.classify_flow(&ingress_of(interface), &env.decider().service_key(key));
+        let selection = policy.classify_flow(
+            &ingress_of(interface),
+            &env.decider().key_for_service_match(key),
+        );
         let service = selection.service.map(|it| it.service);
         trace.service = service.map(|it| it.name.clone());
         let rules = service.into_iter().flat_map(|it| &it.rules);
@@ -242,7 +245,7 @@ impl BatchEnv {
     }
 
     fn trace_route(&self, decision: &SessionDecision<'_>, key: &FlowKey) -> Option<TraceRoute> {
-        let key = self.decider().service_key(key);
+        let key = self.decider().key_for_service_match(key);
         match decision.verdict.route {
             Route::ServiceRoutes(_) => {
                 let name = decision.service_route.cloned();
@@ -282,7 +285,7 @@ impl BatchEnv {
             return Err(DropReason::NotAccepted);
         }
         if key.protocol != Protocol::VRRP {
-            rules(decider.check_exposure(interface, own))?;
+            rules(decider.check_default_local_access(interface, own))?;
         }
         match key.protocol {
             Protocol::ICMP | Protocol::ICMPV6 | Protocol::VRRP => Ok(()),

@@ -18,13 +18,13 @@ const TIMERS_PER_ITERATION: usize = 512;
 const RESOLUTION_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a shard keeps polling on its periodic tick after a change of role or configuration, to detect the first
 /// packet that the fast path forwards and new SVR paths from shard 0.
-pub(super) const SETTLE_TIME: Duration = Duration::from_secs(10);
+pub(super) const POLL_TIME_AFTER_CHANGE: Duration = Duration::from_secs(10);
 
 impl Shard {
     /// Expires idle sessions, queued frames and fragments. Returns whether more sessions are already due.
     pub fn expire(&mut self, out: &mut impl Outbox) -> bool {
         let now = self.env.now;
-        let reset_at = self.state.usage_reset_at;
+        let reset_at = self.state.offload_counters_reset_at;
         let (table, ended) = (&mut self.state.table, &mut self.state.ended_sessions);
         // A draining node does not see the packets that the new active node forwards, so it expires no sessions.
         let roles = &self.env.roles;
@@ -41,9 +41,9 @@ impl Shard {
         self.state.evict_offloaded(out);
         for record in &self.state.ended_sessions {
             self.env
-                .count_session_end(record, Ending::of_expired(record));
+                .count_session_end(record, Ending::of_expired_session(record));
         }
-        self.state.release_ended(&self.env);
+        self.state.release_ended_translations(&self.env);
         for (neighbor, held) in self.state.awaiting_neighbor.expire(now) {
             self.fail_held_frame(neighbor, held, out);
         }
@@ -81,7 +81,7 @@ impl Shard {
     /// Passes each NAT address that is low on ports to `offer`. Addresses for which it returns `false` are kept for the
     /// next call.
     pub fn report_low_nat_ports(&mut self, mut offer: impl FnMut(std::net::IpAddr) -> bool) {
-        self.state.low_port_addresses.retain(|it| !offer(*it));
+        self.state.addresses_low_on_ports.retain(|it| !offer(*it));
     }
 
     /// The next time at which [`Shard::expire`] must run, apart from the regular tick.
@@ -97,10 +97,10 @@ impl Shard {
         let Self { env, state } = self;
         env.now < state.poll_until
             || !state.awaiting_neighbor.is_empty()
-            || !state.low_port_addresses.is_empty()
+            || !state.addresses_low_on_ports.is_empty()
             || state.takeover_scans.0.iter().any(Option::is_some)
             || env.shared.steering.is_migrating()
-            || (env.roles.forwards_any() && !env.peers.paths.is_empty())
+            || (env.roles.is_any_forwarding() && !env.peers.paths.is_empty())
     }
 
     /// Samples the traffic counters of the next few sessions. Returns when the next call is due.

@@ -6,7 +6,7 @@ use super::Shard;
 use crate::pipeline::Outcome;
 use crate::state::first_packets::QUEUE_TIMEOUT;
 use crate::state::outbox::{Outbox, PipelineStage, QueuedFrame};
-use crate::stats::sessions::{Transport, UntimedSetup};
+use crate::stats::sessions::{PendingSetupTiming, Transport};
 
 impl Shard {
     /// Updates the shard's overload state; `more` means that more than one batch of frames is pending. Under overload,
@@ -38,7 +38,7 @@ impl Shard {
         self.env.counters.add_wait(waited);
         if waited > QUEUE_TIMEOUT {
             if let PipelineStage::AtOwner(key) = input.stage {
-                self.state.untimed_setups.push(UntimedSetup {
+                self.state.untimed_setups.push(PendingSetupTiming {
                     transport: Transport::of(key.protocol),
                     is_opened: false,
                     started_at: input.queued_at,

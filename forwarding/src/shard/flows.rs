@@ -24,7 +24,7 @@ pub struct SessionDeletion {
     /// The number of sessions that this node owned and has ended.
     pub deleted: u64,
     /// Sessions that the peer node owns. They stay until the peer's deletion is replicated.
-    pub replicas: Vec<SessionId>,
+    pub owned_by_peer: Vec<SessionId>,
 }
 
 impl Shard {
@@ -56,7 +56,7 @@ impl Shard {
                     self.pipeline(out).end_session(slot, Ending::Deleted);
                     result.deleted += 1;
                 }
-                Some(_) => result.replicas.push(*id),
+                Some(_) => result.owned_by_peer.push(*id),
                 None => {}
             }
         }
@@ -78,13 +78,13 @@ impl Shard {
         let (env, table) = (&self.env, &self.state.table);
         for group in GroupId::ALL {
             let pending = &mut self.state.takeover_scans[group];
-            let is_wanted = env.recorded.starts && env.roles[group].is_active();
+            let is_wanted = env.record_selection.starts && env.roles[group].is_active();
             pending.take_if(|it| !is_wanted || it.next_slot >= table.slot_count());
             let Some(scan) = pending.as_mut().filter(|it| it.next_step_at <= env.now) else {
                 continue;
             };
             let mut log = env.counters.flow_log.lock();
-            if log.queue.is_busy() {
+            if log.queue.is_quarter_full() {
                 continue;
             }
             let slots =

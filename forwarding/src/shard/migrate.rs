@@ -17,7 +17,7 @@ use session::table::{MigratingSession, SessionTable};
 use types::{ForwardingState, PerGroup};
 
 use crate::shard::Shard;
-use crate::state::local::shard_limit;
+use crate::state::local::per_shard_limit;
 use crate::state::outbox::{Outbox, PipelineStage};
 use crate::state::steering::ShardIndex;
 
@@ -29,7 +29,7 @@ impl Shard {
             return;
         }
         self.state.shard_count = shards;
-        let limit = shard_limit(self.env.topology.plan.limits.max_sessions, shards);
+        let limit = per_shard_limit(self.env.topology.plan.limits.max_sessions, shards);
         let epochs = PerGroup(self.env.roles.0.map(ForwardingState::epoch));
         let now = self.env.now;
         let table = self.state.table.replace_with_empty(limit, epochs, now);
@@ -63,7 +63,7 @@ impl Shard {
             }
         }
         self.update_session_gauges();
-        self.state.migration.has_more()
+        self.state.migration.has_unscanned_slots()
     }
 
     /// Takes the session table from before a change of the shard count, once all its sessions have migrated.
@@ -90,6 +90,6 @@ impl Shard {
     pub(crate) fn is_idle(&self) -> bool {
         let state = &self.state;
         let waits = !state.awaiting_neighbor.is_empty() || !state.first_packets.is_empty();
-        !waits && state.low_port_addresses.is_empty() && !self.is_dirty()
+        !waits && state.addresses_low_on_ports.is_empty() && !self.has_unpublished_changes()
     }
 }

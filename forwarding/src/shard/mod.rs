@@ -27,7 +27,7 @@ use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::shard::table_reader::TableReader;
 use crate::state::env::BatchEnv;
 use crate::state::first_packets::QUEUE_TIMEOUT;
-use crate::state::local::{ShardState, shard_limit};
+use crate::state::local::{ShardState, per_shard_limit};
 use crate::state::outbox::{InputFrame, Outbox, PipelineStage, QueuedFrame};
 use crate::state::shared::SharedState;
 use crate::state::steering::ShardIndex;
@@ -51,23 +51,23 @@ pub struct Shard {
 impl Shard {
     /// Creates an empty shard, on standby.
     pub fn new(
-        index: ShardIndex,
+        shard_index: ShardIndex,
         shared: Arc<SharedState>,
         topology: Arc<Topology>,
         counters: Arc<WorkerCounters>,
     ) -> Self {
-        let state = ShardState::new(index, &shared, &topology.plan);
+        let state = ShardState::new(shard_index, &shared, &topology.plan);
         let env = BatchEnv {
-            index,
+            shard_index,
             neighbors: shared.neighbors.load_full(),
             routing: shared.routing.load_full(),
             peers: Arc::default(),
-            recorded: **shared.record_selection.load(),
+            record_selection: **shared.record_selection.load(),
             shared,
             topology,
             counters,
             roles: PerGroup::default(),
-            generation: None,
+            fast_path_generation: None,
             now: Instant::START,
             unix_ms: 0,
         };
@@ -80,8 +80,10 @@ impl Shard {
     pub(crate) fn apply_limits(&mut self) {
         let (limits, shards) = (self.env.topology.plan.limits, self.state.shard_count);
         self.state.table.set_limits(types::SessionLimits {
-            max_sessions: shard_limit(limits.max_sessions, shards),
-            max_per_host: limits.max_per_host.map(|limit| shard_limit(limit, shards)),
+            max_sessions: per_shard_limit(limits.max_sessions, shards),
+            max_per_host: limits
+                .max_per_host
+                .map(|limit| per_shard_limit(limit, shards)),
             ..limits
         });
     }
@@ -91,10 +93,10 @@ impl Shard {
     pub fn start_batch(&mut self, context: BatchContext, out: &mut impl Outbox) {
         self.env.now = context.now;
         self.env.unix_ms = context.unix_ms;
-        self.env.recorded = **self.env.shared.record_selection.load();
-        if context.generation != self.env.generation {
-            self.env.generation = context.generation;
-            self.state.usage_reset_at = context.now;
+        self.env.record_selection = **self.env.shared.record_selection.load();
+        if context.fast_path_generation != self.env.fast_path_generation {
+            self.env.fast_path_generation = context.fast_path_generation;
+            self.state.offload_counters_reset_at = context.now;
         }
         if context.roles != self.env.roles {
             self.change_roles(context.roles);
@@ -188,7 +190,7 @@ impl Shard {
             }
         }
         self.apply_limits();
-        self.state.poll_until = self.env.now + expiry::SETTLE_TIME;
+        self.state.poll_until = self.env.now + expiry::POLL_TIME_AFTER_CHANGE;
         self.state.revalidation.mark_new_plan();
         self.revalidate_all();
     }
@@ -226,7 +228,7 @@ impl Shard {
     /// Processes the frames that earlier frames have hairpinned or released. The loop ends because each hairpin
     /// decrements the TTL and a held frame is released only once.
     pub(crate) fn drain_follow_ups(&mut self, out: &mut impl Outbox) {
-        while let Some(mut input) = self.state.follow_ups.pop_front() {
+        while let Some(mut input) = self.state.follow_up_frames.pop_front() {
             // Drops are counted in `run_pipeline`.
             let _counted = self.count_and_process(input.as_input(), out);
             self.env.shared.buffer_pool.recycle(input.frame);
@@ -275,7 +277,7 @@ impl Shard {
     /// Applies this node's new role in each redundancy group, without touching any session.
     fn change_roles(&mut self, roles: PerGroup<ForwardingState>) {
         let before = std::mem::replace(&mut self.env.roles, roles);
-        self.state.poll_until = self.env.now + expiry::SETTLE_TIME;
+        self.state.poll_until = self.env.now + expiry::POLL_TIME_AFTER_CHANGE;
         let mut has_gained = false;
         for group in GroupId::ALL {
             match (before[group].epoch(), roles[group].epoch()) {
@@ -291,10 +293,10 @@ impl Shard {
                 (_, None) => self.state.table.deactivate(group),
             }
         }
-        if has_gained && before.forwards_any() {
+        if has_gained && before.is_any_forwarding() {
             self.state.revalidation.repeat_last_pass(self.env.now);
         }
-        if has_gained || !roles.forwards_any() {
+        if has_gained || !roles.is_any_forwarding() {
             self.state.revalidation.discard_if_old(self.env.now);
             self.count_revalidation_backlog();
         }
@@ -321,7 +323,7 @@ impl Shard {
     }
 
     /// Returns a view of the session table for listings and audits.
-    pub const fn reader(&self) -> TableReader<'_> {
+    pub const fn table_reader(&self) -> TableReader<'_> {
         TableReader(&self.state)
     }
 }

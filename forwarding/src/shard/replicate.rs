@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use session::table::{InstallOutcome, Repair, RepairOutcome, Slot};
-use types::{Digest, DropReason, GroupId, SessionChange};
+use types::{DropReason, GroupId, SessionChange, SessionTableDigest};
 
 use crate::shard::Shard;
 use crate::state::nat_batch::NatBatch;
@@ -18,7 +18,7 @@ const PREFETCH_BATCH: usize = 16;
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct TableReport {
     /// The digest of the sessions that have been published to the cluster.
-    pub digest: Digest,
+    pub digest: SessionTableDigest,
     /// The number of local session changes that are not yet published to the cluster.
     pub unpublished: u64,
     /// Session removals that were discarded because they stayed unpublished for too long.
@@ -77,7 +77,7 @@ impl Shard {
             let repaired = self.state.table.repair(repair, now, ended);
             counts.count(repaired);
             self.state.evict_offloaded(out);
-            self.state.release_ended(&self.env);
+            self.state.release_ended_translations(&self.env);
             if let RepairOutcome::Added(slot) = repaired
                 && let Some(session) = self.state.table.get(slot)
             {
@@ -101,7 +101,7 @@ impl Shard {
         let collisions = self.state.table.nat_collisions();
         let moves_in = self.state.table.transfers_in();
         let mut nat = NatBatch::new(&self.env.shared, now);
-        let (forwards, mut unchecked) = (self.env.roles.forwards_any(), Vec::new());
+        let (forwards, mut unchecked) = (self.env.roles.is_any_forwarding(), Vec::new());
         let mut ahead = changes.chunks(PREFETCH_BATCH);
         for (number, change) in changes.iter().enumerate() {
             let table = &mut self.state.table;
@@ -142,8 +142,8 @@ impl Shard {
         let moves_in = self.state.table.transfers_in() - moves_in;
         let (counters, session_stats) = (&self.env.counters, &self.env.counters.session_stats);
         counters.nat_collisions.add(collisions);
-        session_stats.count_ended(Ending::Failover, collisions);
-        counters.sessions_moved_in.add(moves_in);
+        session_stats.add_ended_sessions(Ending::Failover, collisions);
+        counters.sessions_transferred_in.add(moves_in);
         counters.changes_installed.add(changes.len() as u64);
         self.update_session_gauges();
     }
@@ -164,12 +164,14 @@ impl Shard {
     ) {
         let (replication, table) = (&mut self.state.replication, &mut self.state.table);
         if !replication.publish(table, self.env.topology.plan.node, offer) {
-            self.env.counters.replication_refused.add(1);
+            self.env.counters.replication_retries.add(1);
         }
     }
 
     /// Whether there are local session changes that are not yet replicated.
-    pub fn is_dirty(&self) -> bool {
-        self.state.replication.is_dirty(&self.state.table)
+    pub fn has_unpublished_changes(&self) -> bool {
+        self.state
+            .replication
+            .has_unpublished_changes(&self.state.table)
     }
 }

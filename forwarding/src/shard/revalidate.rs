@@ -49,7 +49,7 @@ impl Shard {
 
     pub(super) fn count_revalidation_backlog(&self) {
         let table = &self.state.table;
-        let left = if self.env.roles.forwards_any() {
+        let left = if self.env.roles.is_any_forwarding() {
             self.state.revalidation.unchecked_slots(table.slot_count())
         } else {
             0
@@ -61,10 +61,10 @@ impl Shard {
     /// When [`Shard::revalidate_next_batch`] should next be called.
     pub fn revalidation_due(&self) -> Option<Instant> {
         // Migrating sessions are revalidated by their new shard.
-        let waits = !self.env.roles.forwards_any() || self.env.shared.steering.is_migrating();
+        let waits = !self.env.roles.is_any_forwarding() || self.env.shared.steering.is_migrating();
         let due = self.state.revalidation.resume_at().filter(|_| !waits)?;
         let window = &self.state.svr.move_window;
-        let closed = window.closed_until(self.state.shard_count);
+        let closed = window.full_until(self.state.shard_count);
         closed.max(Some(due))
     }
 

@@ -20,7 +20,7 @@ const MONITOR_SEND_INTERVAL: Duration = Duration::from_micros(20);
 impl Shard {
     /// Loads the current snapshot of SVR peer paths. Shard 0 updates the snapshot before loading it.
     pub(crate) fn load_peer_paths(&mut self, out: &mut impl Outbox) {
-        if self.env.index.0 == 0 {
+        if self.env.shard_index.0 == 0 {
             self.pipeline(out).maintain_paths();
         }
         let peers = self.env.shared.peers.load();
@@ -34,7 +34,7 @@ impl Shard {
             self.state.svr.monitor_cursor = Some((0, now));
         }
         if peers.state_loss_times().ne(before.state_loss_times()) {
-            self.state.svr.keep_monitoring(now);
+            self.state.svr.extend_session_monitoring(now);
             self.state.svr.monitor_cursor = Some((0, now));
         }
         if let Some(pause) = idle_scan_interval(peers) {
@@ -58,11 +58,14 @@ impl Shard {
                 [now, before].map(|it| it.quality.is_none_or(|it| sla.is_met_by(it)))
             };
             let selection_inputs = |it: &svr::PathState| {
-                let observed = it.observed_local.map(|it| it.ip);
+                let observed = it.local_seen_by_peer.map(|it| it.ip);
                 (it.status, it.remote.ip, observed, it.capabilities)
             };
             selection_inputs(now) != selection_inputs(before)
-                || policy.slas().map(is_met).any(|[now, before]| now != before)
+                || policy
+                    .svr_path_slas()
+                    .map(is_met)
+                    .any(|[now, before]| now != before)
         })
     }
 
@@ -100,7 +103,7 @@ impl Shard {
     /// When the next SVR timer is due.
     pub(crate) fn svr_deadline(&self) -> Option<Instant> {
         let svr = &self.state.svr;
-        let machines = svr.path_machines.iter();
+        let machines = svr.path_state_machines.iter();
         let paths = machines.filter_map(|(it, _)| it.next_deadline());
         let monitor = svr.monitor_cursor.map(|(_, due)| due);
         let reorder = svr.reorder_queue.next_deadline();

@@ -75,7 +75,7 @@ impl TableReader<'_> {
             let session = table.get(table.find(*id)?)?;
             let mut last = None;
             let mut volume = |direction| {
-                let mut volume = session.volume(direction);
+                let mut volume = session.traffic_counts(direction);
                 if session.is_offloaded(direction) {
                     let usage = fast_path_usage(out, session, direction);
                     volume.add(usage.volume);

@@ -25,23 +25,23 @@ pub struct BatchContext {
     /// This node's role in each redundancy group: active, draining or standby.
     pub roles: PerGroup<ForwardingState>,
     /// The fast path's generation (a counter whose change invalidates all offloaded flows); `None` without a fast path.
-    pub generation: Option<u16>,
+    pub fast_path_generation: Option<u16>,
 }
 
 /// The configuration, routes, neighbours and time for one batch. Pipeline stages only read it.
 #[derive(Clone)]
 pub(crate) struct BatchEnv {
-    pub(crate) index: ShardIndex,
+    pub(crate) shard_index: ShardIndex,
     pub(crate) shared: Arc<SharedState>,
     pub(crate) topology: Arc<Topology>,
     pub(crate) neighbors: Arc<NeighborMap>,
     pub(crate) routing: Arc<Routing>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) counters: Arc<WorkerCounters>,
-    pub(crate) recorded: RecordSelection,
+    pub(crate) record_selection: RecordSelection,
     pub(crate) roles: PerGroup<ForwardingState>,
-    /// See [`BatchContext::generation`].
-    pub(crate) generation: Option<u16>,
+    /// See [`BatchContext::fast_path_generation`].
+    pub(crate) fast_path_generation: Option<u16>,
     pub(crate) now: Instant,
     pub(crate) unix_ms: u64,
 }

@@ -22,7 +22,7 @@ use crate::state::steering::ShardIndex;
 use crate::state::svr::SvrState;
 use crate::state::unresolved::{ResolutionQueue, UnresolvedFrame};
 use crate::stats::orphans::RecentConnections;
-use crate::stats::sessions::UntimedSetup;
+use crate::stats::sessions::PendingSetupTiming;
 
 /// The rate limit for a shard's ICMP errors: 1,000 per second, as on many routers, with a burst of 100.
 const ICMP_ERROR_RATE: Rate = Rate::per_second(1_000, 100);
@@ -48,18 +48,18 @@ pub(crate) struct ShardState {
     pub(crate) revalidation: Revalidation,
     pub(crate) takeover_scans: PerGroup<Option<TakeoverScan>>,
     /// When all offloaded flows were last invalidated, which erased their last-packet times.
-    pub(crate) usage_reset_at: Instant,
+    pub(crate) offload_counters_reset_at: Instant,
     pub(crate) migration: Migration,
     pub(crate) fragments: FragmentTracker,
     pub(crate) held_fragments: HeldFragments,
     pub(crate) awaiting_neighbor: ResolutionQueue,
     pub(crate) first_packets: FirstPacketQueue,
     /// The session setups of this loop iteration whose durations are not recorded yet.
-    pub(crate) untimed_setups: Vec<UntimedSetup>,
+    pub(crate) untimed_setups: Vec<PendingSetupTiming>,
     /// Whether the shard is overloaded, so that first packets are queued.
     pub(crate) is_overloaded: bool,
     pub(crate) session_ids: SessionIdGenerator,
-    pub(crate) orphan_connections: RecentConnections,
+    pub(crate) tcp_without_session: RecentConnections,
     /// TCP connections that this shard ended because their uplink failed.
     pub(crate) aborted_connections: RecentConnections,
     icmp_limiter: TokenBucket,
@@ -67,12 +67,12 @@ pub(crate) struct ShardState {
     /// The buffer in which locally generated frames are built.
     pub(crate) frame_buffer: Vec<u8>,
     /// Frames to be run through the pipeline after the current one.
-    pub(crate) follow_ups: VecDeque<QueuedFrame>,
+    pub(crate) follow_up_frames: VecDeque<QueuedFrame>,
     /// For each redundancy group, the latest epoch in which this shard has sent a packet.
     pub(crate) last_sent_epoch: PerGroup<Option<Epoch>>,
     pub(crate) replication: Replication,
     /// NAT addresses that need more port blocks and have not been reported yet.
-    pub(crate) low_port_addresses: Vec<IpAddr>,
+    pub(crate) addresses_low_on_ports: Vec<IpAddr>,
     /// When neighbour resolution may next be requested again for queued frames.
     pub(crate) resolution_retry_at: Instant,
     /// When the shard stops the periodic polling that follows a change of role or configuration.
@@ -84,7 +84,7 @@ pub(crate) struct ShardState {
 impl ShardState {
     /// Applies the rate limit for ICMP errors and similar replies, and returns whether one may be sent now (RFC 1812
     /// §4.3.2.8, RFC 4443 §2.4 (f)). Counts a drop if not.
-    pub(crate) fn may_send_error(&mut self, env: &BatchEnv) -> bool {
+    pub(crate) fn may_send_icmp_error(&mut self, env: &BatchEnv) -> bool {
         let is_allowed = self.icmp_limiter.take(ICMP_ERROR_RATE, env.now);
         if !is_allowed {
             env.counters.drops.count(DropReason::IcmpRateLimited);
@@ -93,7 +93,7 @@ impl ShardState {
     }
 
     /// Releases the NAT ports and steering aliases of `ended_sessions`, and empties that list.
-    pub(crate) fn release_ended(&mut self, env: &BatchEnv) {
+    pub(crate) fn release_ended_translations(&mut self, env: &BatchEnv) {
         let ended = &mut self.ended_sessions;
         env.shared.release_nat_state(ended, env.now);
     }
@@ -102,13 +102,13 @@ impl ShardState {
         let shard_count = shared.steering.shard_count();
         let salt = plan.seed ^ (index.0 as u64).rotate_left(32);
         let hasher = |number| RandomState::with_seeds(salt, number, plan.seed, number ^ 0x5eed);
-        let max_sessions = shard_limit(plan.limits.max_sessions, shard_count);
+        let max_sessions = per_shard_limit(plan.limits.max_sessions, shard_count);
         Self {
             table: SessionTable::new(max_sessions, hasher(1)),
             shard_count,
             revalidation: Revalidation::default(),
             takeover_scans: PerGroup::default(),
-            usage_reset_at: Instant::START,
+            offload_counters_reset_at: Instant::START,
             migration: Migration::default(),
             fragments: FragmentTracker::new(FRAGMENT_LIMITS, hasher(2)),
             held_fragments: HeldFragments::default(),
@@ -117,15 +117,15 @@ impl ShardState {
             untimed_setups: Vec::new(),
             is_overloaded: false,
             session_ids: SessionIdGenerator::new(plan.node, shared.next_shard_number(), plan.seed),
-            orphan_connections: RecentConnections::new(hasher(3)),
+            tcp_without_session: RecentConnections::new(hasher(3)),
             aborted_connections: RecentConnections::new(hasher(4)),
             icmp_limiter: TokenBucket::default(),
             svr: SvrState::new(plan.node, salt),
             frame_buffer: Vec::with_capacity(2048),
-            follow_ups: VecDeque::new(),
+            follow_up_frames: VecDeque::new(),
             last_sent_epoch: PerGroup::default(),
             replication: Replication::default(),
-            low_port_addresses: Vec::new(),
+            addresses_low_on_ports: Vec::new(),
             resolution_retry_at: Instant::START,
             poll_until: Instant::START,
             ended_sessions: Vec::new(),
@@ -141,7 +141,7 @@ impl ShardState {
         env: &BatchEnv,
         out: &mut impl Outbox,
     ) -> bool {
-        if owner == env.index {
+        if owner == env.shard_index {
             self.accept_migrated(sessions, env, out);
             return true;
         }
@@ -164,12 +164,12 @@ impl ShardState {
                 .insert_migrated(session, env.now, &mut self.ended_sessions);
         }
         self.evict_offloaded(out);
-        self.release_ended(env);
+        self.release_ended_translations(env);
     }
 
     /// Queues a frame to be run through the pipeline after the current one.
     pub(crate) fn queue_follow_up(&mut self, held: UnresolvedFrame, now: Instant) {
-        self.follow_ups.push_back(QueuedFrame {
+        self.follow_up_frames.push_back(QueuedFrame {
             ingress: held.ingress,
             frame: held.frame,
             offload: held.offload,
@@ -180,7 +180,7 @@ impl ShardState {
 }
 
 /// A shard's share of a node-wide limit: an eighth more than an equal share, because hashing is never perfectly even.
-pub(crate) fn shard_limit(max_sessions: usize, workers: usize) -> usize {
+pub(crate) fn per_shard_limit(max_sessions: usize, workers: usize) -> usize {
     match workers {
         0 | 1 => max_sessions,
         workers => max_sessions / workers + max_sessions / workers / 8 + 1,

@@ -37,7 +37,7 @@ impl Migration {
     }
 
     /// Whether the migration has slots of the old session table left to scan.
-    pub(crate) fn has_more(&self) -> bool {
+    pub(crate) fn has_unscanned_slots(&self) -> bool {
         let old_table = self.old_table.as_ref();
         old_table.is_some_and(|old_table| old_table.next_slot < old_table.table.slot_count())
     }

@@ -15,7 +15,7 @@ use crate::state::outbox::Outbox;
 impl ShardState {
     /// Offloads a replicated session, so that the fast path forwards it from the first packet after a takeover.
     pub(crate) fn offload_replicated(&mut self, env: &BatchEnv, slot: Slot, out: &mut impl Outbox) {
-        let Some(generation) = env.generation else {
+        let Some(generation) = env.fast_path_generation else {
             return;
         };
         for direction in [Direction::Forward, Direction::Reverse] {
@@ -25,7 +25,7 @@ impl ShardState {
             let (ingress, hop) = (session.ingress_interface(direction), session.hop(direction));
             let (ingress_key, egress_key) =
                 (session.key(direction), session.outgoing_key(direction));
-            let groups = required_groups(env, session, direction);
+            let groups = required_redundancy_groups(env, session, direction);
             let waypoint = peer_waypoint_address(session, direction);
             let Some(interface) = env.topology.by_giid(ingress) else {
                 continue;
@@ -87,7 +87,7 @@ pub(crate) fn peer_waypoint_address(session: &Session, direction: Direction) -> 
 }
 
 /// The redundancy groups for which this node must be forwarding, for the fast path to carry one direction of a session.
-pub(crate) fn required_groups(
+pub(crate) fn required_redundancy_groups(
     env: &BatchEnv,
     session: &Session,
     direction: Direction,
@@ -98,7 +98,7 @@ pub(crate) fn required_groups(
     };
     FlowGroups {
         ingress: of(session.ingress_interface(direction)),
-        owner: session.id().group(),
+        session_owner: session.id().group(),
         egress: of(session.hop(direction).interface),
     }
 }

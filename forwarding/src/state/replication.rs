@@ -45,7 +45,7 @@ impl Replication {
     }
 
     /// Whether there are session changes for [`Self::publish`] to send.
-    pub(crate) fn is_dirty(&self, table: &SessionTable) -> bool {
+    pub(crate) fn has_unpublished_changes(&self, table: &SessionTable) -> bool {
         !self.unsent.is_empty() || (self.was_active() && table.pending_changes() > 0)
     }
 

@@ -15,7 +15,7 @@ const PASS_PAUSE_PER_SLOT: Duration = Duration::from_micros(1);
 
 /// The age at which a standby that takes over discards a pending revalidation pass, assuming that the active node
 /// completed it.
-const ASSUME_COMPLETE_AFTER: Duration = Duration::from_mins(1);
+const MAX_INHERITED_PASS_AGE: Duration = Duration::from_mins(1);
 
 /// Tracks which sessions have not been checked against the current configuration and routes.
 #[derive(Debug, Default)]
@@ -83,7 +83,7 @@ impl Revalidation {
     /// time to complete it.
     pub(crate) fn discard_if_old(&mut self, now: Instant) {
         self.current_pass = self.current_pass.filter(|pass| {
-            self.has_new_plan || now.saturating_since(pass.started_at) < ASSUME_COMPLETE_AFTER
+            self.has_new_plan || now.saturating_since(pass.started_at) < MAX_INHERITED_PASS_AGE
         });
     }
 

@@ -23,7 +23,7 @@ use crate::io::port::{Offload, Port};
 use crate::model::routing::Routing;
 use crate::neighbors::conflicts::AddressConflicts;
 use crate::neighbors::table::NeighborMap;
-use crate::peers::{InheritedPeers, Peers};
+use crate::peers::{Peers, PeersWithReplicatedSessions};
 use crate::state::multicast::MulticastState;
 use crate::state::punt::PuntPath;
 use crate::state::steering::Steering;
@@ -48,14 +48,14 @@ pub struct SharedState {
     pub(crate) boot_id: u64,
     /// The largest offset so far of the wall clock ahead of the monotonic clock. It keeps SVR timestamps from following
     /// a backward clock step.
-    pub(crate) clock_lead_ms: AtomicU64,
+    pub(crate) max_wall_clock_offset_ms: AtomicU64,
     /// The SVR peers whose sessions this node held before it became active.
-    pub(crate) inherited_peers: InheritedPeers,
+    pub(crate) inherited_peers: PeersWithReplicatedSessions,
     /// Subscribers and rate limits of local services.
     pub punt: Arc<PuntPath>,
     pub(crate) punt_queues: ArcSwap<BTreeMap<Giid, PuntQueue>>,
     /// The interfaces on which the standby peer has a verified link, as set by
-    /// [`crate::FabricHandle::set_peer_verified`].
+    /// [`crate::FabricHandle::set_peer_verified_interfaces`].
     pub peer_verified_interfaces: Mutex<Vec<Giid>>,
     pub(crate) unresponsive_gateways: Mutex<std::collections::BTreeSet<types::Hop>>,
     /// Probed gateways that answered their last probe.
@@ -81,7 +81,7 @@ pub struct SharedState {
     /// Set while the number of workers changes. Replicated sessions are not installed meanwhile.
     is_resharding: AtomicBool,
     /// For each redundancy group, whether the standby node forwards frames that a switch has flooded to it.
-    pub(crate) forwards_flooded: PerGroup<Arc<AtomicBool>>,
+    pub(crate) standby_forwards_flooded: PerGroup<Arc<AtomicBool>>,
     /// The number of session batches in transit between shards.
     pub(crate) migrations_in_flight: AtomicUsize,
 }
@@ -99,8 +99,8 @@ impl SharedState {
             record_selection: ArcSwap::default(),
             peers: ArcSwap::default(),
             boot_id: rand::random(),
-            clock_lead_ms: AtomicU64::new(0),
-            inherited_peers: InheritedPeers::default(),
+            max_wall_clock_offset_ms: AtomicU64::new(0),
+            inherited_peers: PeersWithReplicatedSessions::default(),
             punt: Arc::default(),
             punt_queues: ArcSwap::default(),
             peer_verified_interfaces: Mutex::default(),
@@ -120,7 +120,7 @@ impl SharedState {
             retired_ports: Mutex::default(),
             shards_created: AtomicU16::new(0),
             is_resharding: AtomicBool::new(false),
-            forwards_flooded: PerGroup::default(),
+            standby_forwards_flooded: PerGroup::default(),
             migrations_in_flight: AtomicUsize::new(0),
         }
     }
@@ -160,7 +160,7 @@ impl SharedState {
 
     /// Returns `true` only for the first caller with this `group` and `epoch`, which must then report the epoch's first
     /// forwarded packet.
-    pub fn claim_first_packet(&self, group: GroupId, epoch: Epoch) -> bool {
+    pub fn claim_first_packet_report(&self, group: GroupId, epoch: Epoch) -> bool {
         self.first_packet_epoch[group].fetch_max(epoch.0, Ordering::Relaxed) < epoch.0
     }
 

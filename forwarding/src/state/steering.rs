@@ -135,7 +135,7 @@ impl Steering {
 
     /// The inside endpoint that NAT maps to the destination of the reply `key`.
     pub fn inside_endpoint_of(&self, key: &FlowKey) -> Option<Endpoint> {
-        self.nat_directory.load().inside_of_reply(key)
+        self.nat_directory.load().inside_endpoint_of_reply(key)
     }
 
     /// Whether any inside endpoint is mapped to the destination of `key`.

@@ -13,10 +13,10 @@ use types::{FlowKey, Giid, Instant, Name, NodeId, Rate, TokenBucket};
 use super::env::BatchEnv;
 use super::svr_reorder::ReorderQueue;
 use crate::peers::inventory::SessionInventory;
-use crate::peers::move_window::MoveWindow;
+use crate::peers::move_window::PathMoveWindow;
 
 /// The minimum interval between two requests that an SVR peer send the metadata of one flow.
-const METADATA_REQUEST_GAP: Duration = Duration::from_secs(1);
+const MIN_METADATA_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 /// The rate limit for requests that an SVR peer send session metadata, per peer.
 const METADATA_REQUEST_RATE: Rate = Rate::per_second(1_000, 1_000);
 /// The pause between two scans of the SVR sessions for due retransmissions, health checks and keepalives.
@@ -29,12 +29,12 @@ const MONITOR_HOLD_TIME: Duration = Duration::from_secs(10);
 pub(crate) struct SvrState {
     /// Each SVR path's state machine, with any hello that awaits neighbour resolution. Empty except on shard 0 of the
     /// active node.
-    pub(crate) path_machines: Vec<(PeerPath, Option<ControlPacket>)>,
+    pub(crate) path_state_machines: Vec<(PeerPath, Option<ControlPacket>)>,
     /// The failed SVR paths, as egress interface and waypoint, whose flows bypass the fast path.
     pub(crate) diverted_paths: Vec<(Giid, IpAddr)>,
     pub(crate) initiator_ports: InitiatorPortAllocator,
     pub(crate) reorder_queue: ReorderQueue,
-    pub(crate) move_window: MoveWindow,
+    pub(crate) move_window: PathMoveWindow,
     pub(crate) payload_buffer: Vec<u8>,
     /// The buffer for decrypted metadata attributes.
     pub(crate) plaintext: Vec<u8>,
@@ -55,11 +55,11 @@ pub(crate) struct SvrState {
 impl SvrState {
     pub(crate) fn new(node: NodeId, seed: u64) -> Self {
         Self {
-            path_machines: Vec::new(),
+            path_state_machines: Vec::new(),
             diverted_paths: Vec::new(),
             initiator_ports: InitiatorPortAllocator::new(node, seed),
             reorder_queue: ReorderQueue::default(),
-            move_window: MoveWindow::default(),
+            move_window: PathMoveWindow::default(),
             payload_buffer: Vec::new(),
             plaintext: Vec::new(),
             plain_frame_buffer: Vec::new(),
@@ -79,7 +79,7 @@ impl SvrState {
         // The peer compares all shards' timestamps with those of the hellos, so they follow a backward clock step by at
         // most a second.
         let now_ms = env.now.as_nanos() / 1_000_000;
-        let clock_lead = &env.shared.clock_lead_ms;
+        let clock_lead = &env.shared.max_wall_clock_offset_ms;
         let lead_ms = clock_lead.load(Ordering::Relaxed);
         if env.unix_ms > now_ms + lead_ms {
             clock_lead.fetch_max(env.unix_ms - now_ms, Ordering::Relaxed);
@@ -101,8 +101,9 @@ impl SvrState {
             .resize(RECENT_REQUEST_SLOTS.into(), (0, Instant::START));
         let hash = self.hasher.hash_one(key);
         let index = usize::try_from(hash % u64::from(RECENT_REQUEST_SLOTS)).unwrap_or_default();
-        let is_due =
-            |(last, at): &&mut (u64, Instant)| *last != hash || *at + METADATA_REQUEST_GAP <= now;
+        let is_due = |(last, at): &&mut (u64, Instant)| {
+            *last != hash || *at + MIN_METADATA_REQUEST_INTERVAL <= now
+        };
         let Some(last) = self.recent_requests.get_mut(index).filter(is_due) else {
             return false;
         };
@@ -115,7 +116,7 @@ impl SvrState {
     }
 
     /// Keeps the periodic scan of SVR sessions running for `MONITOR_HOLD_TIME`, because a session awaits a reply.
-    pub(crate) fn keep_monitoring(&mut self, now: Instant) {
+    pub(crate) fn extend_session_monitoring(&mut self, now: Instant) {
         self.monitor_until = now + MONITOR_HOLD_TIME;
         let latest = now + MONITOR_INTERVAL;
         let (_, due) = self.monitor_cursor.get_or_insert((0, latest));

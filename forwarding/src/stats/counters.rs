@@ -14,7 +14,7 @@ use crate::stats::recent_drops::RecentDrops;
 use crate::stats::sessions::SessionStats;
 
 /// When a histogram's nanosecond sum reaches this value, it is carried into the seconds.
-const CARRY_NANOS: u64 = 10_u64.pow(19);
+const CARRY_THRESHOLD_NANOS: u64 = 10_u64.pow(19);
 
 /// A counter or gauge with one writer thread and any number of readers.
 #[derive(Debug, Default)]
@@ -59,9 +59,9 @@ impl Histogram {
         self.seconds.add(each.as_secs().saturating_mul(times));
         self.nanos.add(u64::from(each.subsec_nanos()) * times);
         // The carry is not atomic, but rare enough that a reader hardly ever sees it half done.
-        if self.nanos.get() >= CARRY_NANOS {
-            self.nanos.set(self.nanos.get() - CARRY_NANOS);
-            self.seconds.add(CARRY_NANOS / 1_000_000_000);
+        if self.nanos.get() >= CARRY_THRESHOLD_NANOS {
+            self.nanos.set(self.nanos.get() - CARRY_THRESHOLD_NANOS);
+            self.seconds.add(CARRY_THRESHOLD_NANOS / 1_000_000_000);
         }
     }
 
@@ -119,7 +119,7 @@ pub struct WorkerCounters {
     /// Packets sent over the fabric to the other node, which owns their sessions.
     pub sent_to_peer: Counter,
     /// Sessions that the other node transferred to this one, because most of their packets crossed the fabric.
-    pub sessions_moved_in: Counter,
+    pub sessions_transferred_in: Counter,
     /// Sessions in the worker's shard.
     pub sessions: Counter,
     /// The checksum of the shard's sessions. Its sum over all shards is equal on two nodes that hold the same sessions.
@@ -139,13 +139,13 @@ pub struct WorkerCounters {
     /// Sessions ended because the other node had allocated their NAT ports to other sessions.
     pub nat_collisions: Counter,
     /// The number of mid-stream TCP connections that had no session although replication was complete.
-    pub orphan_connections: Counter,
+    pub tcp_without_session: Counter,
     /// Frames waiting for a neighbour's MAC address.
     pub awaiting_neighbor: Counter,
     /// First packets waiting for their session to be opened.
     pub queued_first_packets: Counter,
     /// How often a batch of session changes was refused and had to be retried.
-    pub replication_refused: Counter,
+    pub replication_retries: Counter,
     /// The total queueing time of the sampled frames, in nanoseconds.
     pub total_wait_ns: Counter,
     /// The number of frames whose queueing time was sampled.

@@ -138,7 +138,7 @@ impl RecordQueue {
     }
 
     /// Whether the queue is at least a quarter full, so that deferrable records should wait.
-    pub(crate) const fn is_busy(&self) -> bool {
+    pub(crate) const fn is_quarter_full(&self) -> bool {
         self.records.len() >= MAX_QUEUED_RECORDS / 4
     }
 }

@@ -6,7 +6,7 @@ use types::Name;
 
 /// The maximum number of rules, and of tenants, with hit counts in one worker. Entries outlive their configuration, so
 /// they need a bound.
-const MAX_ENTRIES: usize = 1 << 18;
+const MAX_HIT_COUNTERS: usize = 1 << 18;
 
 /// Counts of one tenant's allowed and denied flows.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -34,7 +34,7 @@ impl TenantHits {
 
 impl PolicyHits {
     /// The number of sessions that `rule` has allowed, or of packets that it has denied.
-    pub fn of_rule(&self, rule: &RuleLabel) -> u64 {
+    pub fn rule_hits(&self, rule: &RuleLabel) -> u64 {
         self.rules.get(&rule.id).copied().unwrap_or_default()
     }
 
@@ -43,13 +43,13 @@ impl PolicyHits {
         self.rules.get(&!rule.id).copied().unwrap_or_default()
     }
 
-    pub(crate) fn count_limited(&mut self, tenant: Option<&Name>, rule: &RuleLabel) {
+    pub(crate) fn count_rate_limit_drop(&mut self, tenant: Option<&Name>, rule: &RuleLabel) {
         self.add_rule(!rule.id, 1);
         self.count_decision(tenant, None);
     }
 
     /// The counts of a tenant; `None` is the global one.
-    pub fn of_tenant(&self, tenant: Option<&Name>) -> TenantHits {
+    pub fn tenant_hits(&self, tenant: Option<&Name>) -> TenantHits {
         tenant.map_or(self.global_tenant, |it| {
             self.tenants.get(it).copied().unwrap_or_default()
         })
@@ -83,7 +83,7 @@ impl PolicyHits {
     }
 
     fn add_rule(&mut self, id: u64, hits: u64) {
-        if self.rules.len() < MAX_ENTRIES || self.rules.contains_key(&id) {
+        if self.rules.len() < MAX_HIT_COUNTERS || self.rules.contains_key(&id) {
             *self.rules.entry(id).or_default() += hits;
         }
     }
@@ -91,7 +91,7 @@ impl PolicyHits {
     fn add_tenant(&mut self, name: &Name, hits: TenantHits) {
         if let Some(known) = self.tenants.get_mut(name) {
             known.add(hits);
-        } else if self.tenants.len() < MAX_ENTRIES {
+        } else if self.tenants.len() < MAX_HIT_COUNTERS {
             self.tenants.insert(name.clone(), hits);
         }
     }

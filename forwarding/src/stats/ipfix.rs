@@ -53,7 +53,7 @@ pub struct Header {
     /// The IPFIX sequence number: the count of data records sent before this message.
     pub sequence: u64,
     /// The IPFIX observation domain ID.
-    pub domain: u32,
+    pub observation_domain: u32,
 }
 
 /// Encodes an IPFIX message that defines all templates.
@@ -105,7 +105,7 @@ fn begin_message(header: Header, capacity: usize) -> Vec<u8> {
     let mut out = Vec::with_capacity(capacity);
     write_id_and_length(&mut out, VERSION);
     let unix_s = header.unix_ms / 1_000;
-    for field in [unix_s, header.sequence, header.domain.into()] {
+    for field in [unix_s, header.sequence, header.observation_domain.into()] {
         let [_, _, _, _, low @ ..] = field.to_be_bytes();
         out.extend_from_slice(&low);
     }

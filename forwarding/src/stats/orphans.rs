@@ -5,7 +5,7 @@ use ahash::RandomState;
 use types::FlowKey;
 
 /// The size of the table of recently seen connections. An evicted connection is counted again if it reappears.
-const TABLE_SIZE: usize = 4_096;
+const MAX_RECENT_CONNECTIONS: usize = 4_096;
 
 /// A fixed-size set of recently seen TCP connections, which distinguishes a first packet from its retransmissions.
 pub(crate) struct RecentConnections {
@@ -17,7 +17,7 @@ impl RecentConnections {
     pub(crate) fn new(hasher: RandomState) -> Self {
         Self {
             hasher,
-            seen: vec![0; TABLE_SIZE].into(),
+            seen: vec![0; MAX_RECENT_CONNECTIONS].into(),
         }
     }
 
@@ -36,7 +36,8 @@ impl RecentConnections {
 
     fn index_and_fingerprint(&self, key: &FlowKey) -> (usize, u64) {
         let fingerprint = self.hasher.hash_one(key) ^ self.hasher.hash_one(key.reversed());
-        let index = usize::try_from(fingerprint % TABLE_SIZE as u64).unwrap_or_default();
+        let index =
+            usize::try_from(fingerprint % MAX_RECENT_CONNECTIONS as u64).unwrap_or_default();
         (index, fingerprint)
     }
 }

@@ -7,7 +7,7 @@ use types::{DropReason, Endpoint, FlowKey, Giid, Name};
 
 /// The number of dropped flows in each of the two generations kept per drop reason. Reasons are kept apart so that a
 /// port scan does not displace other drops.
-const FLOWS_PER_GENERATION: usize = 128;
+const RECENT_FLOWS_PER_REASON: usize = 128;
 
 /// A summary of dropped packets that differ only in their source port.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -48,7 +48,7 @@ impl RecentDrops {
         let identity = drop.drop_key();
         let known = young.remove(&identity).or_else(|| old.remove(&identity));
         drop.packets += known.map_or(0, |it| it.packets);
-        if young.len() >= FLOWS_PER_GENERATION {
+        if young.len() >= RECENT_FLOWS_PER_REASON {
             std::mem::swap(young, old);
             young.clear();
         }
@@ -89,7 +89,7 @@ mod tests {
         }
         drops.add(packet(DropReason::NoRoute, 2, 53));
         let list = drops.list();
-        assert!(list.len() <= 2 * FLOWS_PER_GENERATION + 1);
+        assert!(list.len() <= 2 * RECENT_FLOWS_PER_REASON + 1);
         assert!(list.contains(&packet(DropReason::NoService, 1, 9_999)));
         assert!(list.contains(&RecentDrop {
             packets: 2,

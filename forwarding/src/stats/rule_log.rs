@@ -16,7 +16,7 @@ pub struct RuleEvent {
     /// The number of the firewall rule that matched.
     pub rule: u32,
     /// Why the packet was dropped; `None` if the flow was allowed.
-    pub refusal: Option<DropReason>,
+    pub drop_reason: Option<DropReason>,
     /// The flow's ingress interface.
     pub ingress: Giid,
     /// The flow's tenant; `None` is the global tenant.
@@ -31,7 +31,7 @@ pub struct RuleLog {
     /// The logged decisions, in order of arrival for each worker.
     pub events: Vec<RuleEvent>,
     /// The number of decisions that were not logged because a buffer limit was reached.
-    pub suppressed: u64,
+    pub suppressed_events: u64,
     events_per_rule: ahash::HashMap<u32, usize>,
 }
 
@@ -44,14 +44,14 @@ impl RuleLog {
             *count += 1;
             self.events.push(event());
         } else {
-            self.suppressed += 1;
+            self.suppressed_events += 1;
         }
     }
 
     /// Moves all events and the suppressed count from `other` into this log.
-    pub(crate) fn take_from(&mut self, other: &mut Self) {
+    pub(crate) fn move_events_from(&mut self, other: &mut Self) {
         self.events.append(&mut other.events);
-        self.suppressed += std::mem::take(&mut other.suppressed);
+        self.suppressed_events += std::mem::take(&mut other.suppressed_events);
         other.events_per_rule.clear();
     }
 }

@@ -77,7 +77,7 @@ impl Transport {
 
 impl Ending {
     /// The end reason of a session that has expired, derived from its TCP state.
-    pub(crate) const fn of_expired(record: &SessionRecord) -> Self {
+    pub(crate) const fn of_expired_session(record: &SessionRecord) -> Self {
         match record.tcp {
             Some(TcpState::Closing | TcpState::TimeWait) => Self::Finished,
             Some(TcpState::Reset) => Self::Reset,
@@ -94,7 +94,7 @@ impl Ending {
 
 /// A session setup of the current loop iteration, successful or refused, that is still to be timed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct UntimedSetup {
+pub(crate) struct PendingSetupTiming {
     pub(crate) transport: Transport,
     pub(crate) is_opened: bool,
     /// When the first packet was read, or entered the first-packet queue.
@@ -102,7 +102,7 @@ pub(crate) struct UntimedSetup {
 }
 
 /// One in this many opened sessions is kept as a [`SetupSample`].
-const SETUPS_PER_SAMPLE: u64 = 10_000;
+const SESSION_SETUPS_PER_SAMPLE: u64 = 10_000;
 
 /// A session setup that was sampled for tracing.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -159,12 +159,12 @@ impl SessionStats {
         samples.filter_map(|it| it.try_lock()?.take()).collect()
     }
 
-    pub(crate) fn record_setup(&self, setup: UntimedSetup, now: Instant) {
+    pub(crate) fn record_setup(&self, setup: PendingSetupTiming, now: Instant) {
         let (transport, is_opened, since) = (setup.transport, setup.is_opened, setup.started_at);
         if let Some(histogram) = self.setup_histogram(transport, is_opened) {
             histogram.add(1, now.saturating_since(since));
         }
-        let is_sampled = !is_opened || self.opened.get().is_multiple_of(SETUPS_PER_SAMPLE);
+        let is_sampled = !is_opened || self.opened.get().is_multiple_of(SESSION_SETUPS_PER_SAMPLE);
         self.opened.add(is_opened.into());
         let slot = self.samples.get(usize::from(is_opened));
         if is_sampled && let Some(mut slot) = slot.and_then(Mutex::try_lock) {
@@ -181,7 +181,7 @@ impl SessionStats {
         both.get(usize::from(is_opened))
     }
 
-    pub(crate) fn count_ended(&self, why: Ending, count: u64) {
+    pub(crate) fn add_ended_sessions(&self, why: Ending, count: u64) {
         if let Some(counter) = self.ended.get(why as usize) {
             counter.add(count);
         }
@@ -189,7 +189,7 @@ impl SessionStats {
 
     /// Records that this node ended the session of `record` at `unix_ms`.
     pub(crate) fn record_end(&self, record: &SessionRecord, why: Ending, unix_ms: u64) {
-        self.count_ended(why, 1);
+        self.add_ended_sessions(why, 1);
         let lived = unix_ms.saturating_sub(record.opened_unix_ms);
         self.lifetimes.add(1, Duration::from_millis(lived));
     }
@@ -213,7 +213,7 @@ mod tests {
         let (session_stats, started_at) = (SessionStats::default(), Instant::START);
         let set_up = |transport, is_opened| {
             session_stats.record_setup(
-                UntimedSetup {
+                PendingSetupTiming {
                     transport,
                     is_opened,
                     started_at,
@@ -222,7 +222,7 @@ mod tests {
             );
         };
         let mut taken = Vec::new();
-        for _ in 0..2 * SETUPS_PER_SAMPLE {
+        for _ in 0..2 * SESSION_SETUPS_PER_SAMPLE {
             set_up(Transport::Tcp, true);
             taken.extend(session_stats.take_samples());
         }

@@ -19,7 +19,7 @@ use crate::worker::reshard::ReshardStep;
 pub(crate) const COMMAND_QUEUE_CAPACITY: usize = 256;
 
 /// Receives one chunk of a listing, and the table slot at which the next chunk starts.
-type ChunkReply<T> = oneshot::Sender<(Vec<T>, Option<u32>)>;
+type ListingChunkSender<T> = oneshot::Sender<(Vec<T>, Option<u32>)>;
 
 /// A command from the data plane's control handle, or the neighbour actor, to a worker thread.
 pub(crate) enum Command {
@@ -30,7 +30,7 @@ pub(crate) enum Command {
     /// Reports that the resolution of a neighbour has failed.
     NeighborFailed(NeighborKey),
     /// Requests the chunk of the session list that starts at this table slot.
-    ListSessions(u32, ChunkReply<SessionRow>),
+    ListSessions(u32, ListingChunkSender<SessionRow>),
     /// Requests the traffic counters of the listed sessions. Sessions of other workers are ignored.
     ReadTraffic(
         Vec<SessionId>,
@@ -41,7 +41,7 @@ pub(crate) enum Command {
     /// Requests the session table's digest and replication counters.
     Digest(oneshot::Sender<TableReport>),
     /// Requests one chunk of the sessions in these digest shards, starting at this table slot, for a consistency audit.
-    AuditList(ShardSet, u32, ChunkReply<AuditEntry>),
+    AuditList(ShardSet, u32, ListingChunkSender<AuditEntry>),
     /// Evaluates how a flow's first packet would be handled, if this worker owns the flow.
     Trace(TraceQuery, oneshot::Sender<Option<Trace>>),
     /// Ends the listed sessions, if this worker has them and this node owns them.

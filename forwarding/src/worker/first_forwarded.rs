@@ -1,7 +1,7 @@
 //! Reports the first packet forwarded for a group in a new epoch, which ends the failover timeline.
 
 use runtime::Clock;
-use types::{Epoch, GroupFences, GroupId, Instant, PerGroup};
+use types::{Epoch, GroupEpochGates, GroupId, Instant, PerGroup};
 
 use crate::model::event::Event;
 use crate::state::shared::SharedState;
@@ -19,14 +19,14 @@ pub(crate) struct FirstPacketTracker {
 
 impl FirstPacketTracker {
     /// Records that this worker has queued the first packet of `group` in `epoch`.
-    pub(crate) fn on_queued(&mut self, group: GroupId, epoch: Epoch) {
+    pub(crate) fn on_first_packet_queued(&mut self, group: GroupId, epoch: Epoch) {
         self.unreported[group] = Some((epoch, None));
     }
 
     /// Checks whether the fast path has forwarded an epoch's first packet, which no session processor would see.
     pub(crate) fn poll_fast_path(
         &mut self,
-        gates: &GroupFences,
+        gates: &GroupEpochGates,
         shared: &SharedState,
         clock: &Clock,
     ) {
@@ -39,7 +39,7 @@ impl FirstPacketTracker {
                 && let Some(ago) = fast_path.first_packet_age(group, epoch)
             {
                 self.seen_in_fast_path[group] = Some(epoch);
-                if shared.claim_first_packet(group, epoch) {
+                if shared.claim_first_packet_report(group, epoch) {
                     // Read the clock after the age. An earlier reading would date the packet before the takeover.
                     let now = clock.now();
                     let at =
@@ -51,7 +51,7 @@ impl FirstPacketTracker {
     }
 
     /// Whether a first-packet event has not been accepted by the node's event queue yet, and must be sent again.
-    pub(crate) fn has_unreported(&self) -> bool {
+    pub(crate) fn has_unreported_event(&self) -> bool {
         self.unreported.0.iter().any(Option::is_some)
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use session::table::{EvictedFlow, OffloadUsage};
 use types::{FlowKey, Giid, Instant, TrafficCounts};
-use xdp::{Flows, InterfaceSlot, Usage};
+use xdp::{FlowUsage, Flows, InterfaceSlot};
 
 use crate::fast_path::FlowEntry;
 use crate::model::error::error_chain;
@@ -48,7 +48,7 @@ impl FlowInstaller {
     }
 
     /// Removes a flow from the fast path, so that its packets reach the session processor again.
-    pub(crate) fn evict_offloaded(&mut self, ingress: Giid, key: &FlowKey) {
+    pub(crate) fn evict_flow(&mut self, ingress: Giid, key: &FlowKey) {
         if let Some(slot) = self.device_slot(ingress) {
             self.flows.remove(slot, key);
         }
@@ -95,11 +95,11 @@ impl FlowInstaller {
     }
 }
 
-fn to_offload_usage(usage: Usage, now: Instant) -> OffloadUsage {
+fn to_offload_usage(usage: FlowUsage, now: Instant) -> OffloadUsage {
     let (packets, bytes) = (usage.packets, usage.bytes);
     let before = |idle| Instant::from_nanos(now.as_nanos().saturating_sub(saturating_nanos(idle)));
     OffloadUsage {
         volume: TrafficCounts { packets, bytes },
-        last_packet_at: usage.idle.map(before),
+        last_packet_at: usage.idle_time.map(before),
     }
 }

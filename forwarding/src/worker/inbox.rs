@@ -8,21 +8,22 @@ use crossbeam_queue::ArrayQueue;
 use parking_lot::Mutex;
 use session::table::MigratingSession;
 use types::{Giid, Instant, Rate, TokenBucket};
-use wire::svr::is_hello;
+use wire::svr::is_peer_bfd_hello;
 
 use crate::io::waker::Waker;
 use crate::state::outbox::QueuedFrame;
 
 /// The capacity of a worker's hand-over queue for frames. Further frames are dropped as `queue-full`.
-const FRAME_CAPACITY: usize = 4096;
+const MAX_QUEUED_FRAMES: usize = 4096;
 /// Extra capacity of a worker's hand-over queue, for SVR hellos (BFD packets), so that overload takes no path down.
-const HELLO_RESERVE: u16 = 256;
+const SVR_HELLO_EXTRA_CAPACITY: u16 = 256;
 /// The minimum average interval between SVR hellos admitted to a full hand-over queue. Otherwise forged hellos could
 /// crowd out all other frames.
-const HELLO_ADMIT_INTERVAL: Duration = Duration::from_micros(500);
-const HELLO_RATE: Rate = Rate::new(HELLO_ADMIT_INTERVAL, HELLO_RESERVE as u32);
+const SVR_HELLO_MIN_INTERVAL: Duration = Duration::from_micros(500);
+const SVR_HELLO_RATE_LIMIT: Rate =
+    Rate::new(SVR_HELLO_MIN_INTERVAL, SVR_HELLO_EXTRA_CAPACITY as u32);
 /// Extra capacity of a worker's hand-over queue, reserved for batches of migrating sessions, which are never dropped.
-const MIGRATION_RESERVE: usize = 256;
+const MIGRATION_EXTRA_CAPACITY: usize = 256;
 
 /// An item in a worker's hand-over queue. Items are processed in order.
 pub(crate) enum HandOver {
@@ -46,7 +47,8 @@ pub(crate) struct WorkerInbox {
 
 impl WorkerInbox {
     pub(crate) fn new() -> io::Result<Self> {
-        let capacity = FRAME_CAPACITY + usize::from(HELLO_RESERVE) + MIGRATION_RESERVE;
+        let capacity =
+            MAX_QUEUED_FRAMES + usize::from(SVR_HELLO_EXTRA_CAPACITY) + MIGRATION_EXTRA_CAPACITY;
         Ok(Self {
             queue: Arc::new(ArrayQueue::new(capacity)),
             hello_limiter: Arc::default(),
@@ -58,10 +60,10 @@ impl WorkerInbox {
     /// admitted.
     pub(crate) fn has_capacity(&self, frame: &[u8], now: Instant) -> bool {
         let waiting = self.queue.len();
-        waiting < FRAME_CAPACITY
-            || waiting < FRAME_CAPACITY + usize::from(HELLO_RESERVE)
-                && is_hello(frame)
-                && self.hello_limiter.lock().take(HELLO_RATE, now)
+        waiting < MAX_QUEUED_FRAMES
+            || waiting < MAX_QUEUED_FRAMES + usize::from(SVR_HELLO_EXTRA_CAPACITY)
+                && is_peer_bfd_hello(frame)
+                && self.hello_limiter.lock().take(SVR_HELLO_RATE_LIMIT, now)
     }
 }
 
@@ -69,7 +71,7 @@ impl WorkerInbox {
 mod tests {
     use types::{Endpoint, FlowKey, MacAddr, Protocol};
     use wire::build::{FrameParts, TcpHeaderSource, rebuild_frame};
-    use wire::svr::{COOKIE, PORT, TcpNumbers};
+    use wire::svr::{COOKIE, PORT, TcpSeqAck};
 
     use super::*;
 
@@ -86,7 +88,7 @@ mod tests {
             },
             tos: 0,
             ttl: 255,
-            segment: TcpHeaderSource::Generated(TcpNumbers::default()),
+            tcp_header: TcpHeaderSource::Generated(TcpSeqAck::default()),
             data: &[vec![0; front].as_slice(), &COOKIE].concat(),
         };
         let mut frame = Vec::new();
@@ -101,15 +103,18 @@ mod tests {
             svr_control_frame(wire::bfd::PACKET_LEN),
         );
         let fill = |frame: &[u8], intervals: u32| {
-            let now = Instant::START + HELLO_ADMIT_INTERVAL * intervals;
+            let now = Instant::START + SVR_HELLO_MIN_INTERVAL * intervals;
             let push = || peer.queue.push(HandOver::Sessions(Vec::new())).ok();
             std::iter::from_fn(|| peer.has_capacity(frame, now).then(push)?).count()
         };
-        assert_eq!(fill(&svr_control_frame(0), 0), FRAME_CAPACITY);
-        assert_eq!(fill(&hello, 0), HELLO_RESERVE.into());
+        assert_eq!(fill(&svr_control_frame(0), 0), MAX_QUEUED_FRAMES);
+        assert_eq!(fill(&hello, 0), SVR_HELLO_EXTRA_CAPACITY.into());
         (0..100).for_each(|_| drop(peer.queue.pop()));
         assert_eq!(fill(&hello, 3), 3);
         assert_eq!(fill(&hello, 1_000), 97);
-        assert_eq!(peer.queue.capacity() - peer.queue.len(), MIGRATION_RESERVE);
+        assert_eq!(
+            peer.queue.capacity() - peer.queue.len(),
+            MIGRATION_EXTRA_CAPACITY
+        );
     }
 }

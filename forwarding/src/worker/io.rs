@@ -33,17 +33,17 @@ pub(crate) struct WorkerIo {
     pub(crate) shared: Arc<SharedState>,
     pub(crate) counters: Arc<WorkerCounters>,
     pub(crate) now: Instant,
-    pub(crate) first_forwarded: FirstPacketTracker,
+    pub(crate) first_packet_tracker: FirstPacketTracker,
     pub(crate) fabric_buffer: Vec<u8>,
     pub(crate) flow_installer: Option<FlowInstaller>,
     /// For each worker, whether it was handed frames since the last flush and must be woken.
-    pub(crate) to_wake: Vec<bool>,
+    pub(crate) workers_to_wake: Vec<bool>,
 }
 
 impl WorkerIo {
     /// Loads the current time and the packet capture tap, if any, at the start of a batch.
     pub(crate) fn start_batch(&mut self, now: Instant) {
-        self.ports.tap = self.shared.capture_tap.load_full();
+        self.ports.capture_tap = self.shared.capture_tap.load_full();
         self.now = now;
     }
 
@@ -73,7 +73,7 @@ impl WorkerIo {
         if let Some(installer) = &mut self.flow_installer {
             installer.flush();
         }
-        for (inbox, wanted) in self.worker_inboxes.iter().zip(&mut self.to_wake) {
+        for (inbox, wanted) in self.worker_inboxes.iter().zip(&mut self.workers_to_wake) {
             if std::mem::take(wanted) {
                 inbox.waker.wake();
             }
@@ -81,12 +81,12 @@ impl WorkerIo {
     }
 
     pub(crate) fn set_inboxes(&mut self, inboxes: Vec<WorkerInbox>) {
-        self.to_wake.resize(inboxes.len(), false);
+        self.workers_to_wake.resize(inboxes.len(), false);
         self.worker_inboxes = inboxes;
     }
 
     fn schedule_wakeup(&mut self, to: ShardIndex) {
-        if let Some(wanted) = self.to_wake.get_mut(to.0) {
+        if let Some(wanted) = self.workers_to_wake.get_mut(to.0) {
             *wanted = true;
         }
     }
@@ -210,7 +210,8 @@ impl Outbox for WorkerIo {
     }
 
     fn report_first_packet(&mut self, group: GroupId, epoch: Epoch) {
-        self.first_forwarded.on_queued(group, epoch);
+        self.first_packet_tracker
+            .on_first_packet_queued(group, epoch);
     }
 
     fn offload_flow(&mut self, entry: &FlowEntry) {
@@ -226,13 +227,13 @@ impl Outbox for WorkerIo {
 
     fn evict_offloaded(&mut self, ingress: Giid, key: &FlowKey) {
         if let Some(installer) = &mut self.flow_installer {
-            installer.evict_offloaded(ingress, key);
+            installer.evict_flow(ingress, key);
         }
     }
 
     fn set_diverted_paths(&mut self, paths: &[(Giid, std::net::IpAddr)]) {
         if let Some(fast_path) = self.shared.fast_path() {
-            fast_path.divert(paths, &self.shared.neighbors);
+            fast_path.set_diverted_paths(paths, &self.shared.neighbors);
         }
     }
 

@@ -35,7 +35,7 @@ use crossbeam_queue::ArrayQueue;
 use runtime::{Clock, Mailbox, MailboxSender, Shutdown};
 use session::table::SessionTable;
 use tokio::sync::oneshot;
-use types::{DropReason, Giid, GroupFences, Instant};
+use types::{DropReason, Giid, GroupEpochGates, Instant};
 
 use crate::io::port::{BATCH_SIZE, RxBatch};
 use crate::io::waker::Waker;
@@ -53,16 +53,16 @@ use crate::worker::timers::{KERNEL_DROPS_INTERVAL, Timers};
 const HAND_OVERS_PER_ITERATION: usize = 4 * BATCH_SIZE;
 /// The minimum number of queued first packets processed per loop iteration, whatever the load from existing sessions.
 /// More are processed if the receive batch was not full, which spreads the system calls over more session setups.
-const SETUPS_PER_ITERATION: usize = 16;
+const MIN_NEW_SESSIONS_PER_ITERATION: usize = 16;
 /// The number of queued first packets processed per loop iteration while receive batches are full and the kernel has
 /// dropped frames within [`RX_OVERRUN_HOLD_TIME`].
-const SETUPS_DURING_OVERRUN: usize = 4;
+const NEW_SESSIONS_PER_RX_OVERRUN_ITERATION: usize = 4;
 const RX_OVERRUN_HOLD_TIME: Duration = Duration::from_secs(2);
 /// The maximum number of commands per iteration. Installing 512 sessions takes about half a millisecond.
 const COMMANDS_PER_ITERATION: usize = 4;
 /// The maximum number of samples of the delay from Raft commit to session installation that a worker keeps between two
 /// table reports, which are one second apart.
-const MAX_LAG_SAMPLES: usize = 4_096;
+const MAX_REPLICATION_LAG_SAMPLES: usize = 4_096;
 /// The minimum interval between replication batches, so that a burst of sessions shares one batch.
 const REPLICATION_INTERVAL: Duration = Duration::from_millis(2);
 /// The maximum time that an idle worker sleeps. It bounds how late the worker notices a change that does not wake it,
@@ -77,16 +77,16 @@ pub(crate) struct Worker {
     pub(crate) commands: Mailbox<Command>,
     pub(crate) hand_over_queue: Arc<ArrayQueue<HandOver>>,
     pub(crate) waker: Waker,
-    pub(crate) epoch_gates: GroupFences,
+    pub(crate) epoch_fences: GroupEpochGates,
     pub(crate) clock: Clock,
     pub(crate) events: MailboxSender<Event>,
     pub(crate) timers: Timers,
     /// During resharding, the channel on which the old session table is returned once it is empty.
-    pub(crate) drained_reply: Option<oneshot::Sender<SessionTable>>,
+    pub(crate) drained_table_sender: Option<oneshot::Sender<SessionTable>>,
     /// The delay from commit to installation, for each batch since the last report.
-    pub(crate) install_lags: Vec<Duration>,
+    pub(crate) replication_lags: Vec<Duration>,
     /// Whether the worker is surplus after resharding, and stops once it is idle.
-    pub(crate) is_retiring: bool,
+    pub(crate) stops_when_idle: bool,
 }
 
 impl Worker {
@@ -94,7 +94,7 @@ impl Worker {
     /// traffic is left to the other node.
     pub(crate) fn run(mut self, shutdown: &Shutdown) {
         self.waker.clone().wake_on_shutdown(shutdown, || {
-            while !shutdown.is_requested() && !self.has_retired() {
+            while !shutdown.is_requested() && !self.is_ready_to_stop() {
                 if !self.run_iteration() {
                     self.sleep();
                 }
@@ -107,8 +107,8 @@ impl Worker {
     /// there was any work.
     pub(crate) fn run_iteration(&mut self) -> bool {
         let now = self.refresh_context();
-        let tracker = &mut self.io.first_forwarded;
-        tracker.poll_fast_path(&self.epoch_gates, &self.io.shared, &self.clock);
+        let tracker = &mut self.io.first_packet_tracker;
+        tracker.poll_fast_path(&self.epoch_fences, &self.io.shared, &self.clock);
         let mut busy = self.process_commands();
         let before = self.shard.queued_first_packets();
         let mut frames = self.process_hand_overs();
@@ -120,11 +120,11 @@ impl Worker {
         busy |= frames > 0;
         // Receiving has priority: kernel drops hit every host, while the first-packet queues drop only the flooding
         // host's packets.
-        let is_overrun = frames >= BATCH_SIZE && now < self.timers.overrun_until;
+        let is_overrun = frames >= BATCH_SIZE && now < self.timers.rx_priority_until;
         busy |= self.open_sessions(if is_overrun {
-            SETUPS_DURING_OVERRUN
+            NEW_SESSIONS_PER_RX_OVERRUN_ITERATION
         } else {
-            left.max(SETUPS_PER_ITERATION)
+            left.max(MIN_NEW_SESSIONS_PER_ITERATION)
         });
         busy |= self.migrate_sessions();
         busy |= self.shard.revalidate_next_batch(&mut self.io);
@@ -147,8 +147,8 @@ impl Worker {
         let context = BatchContext {
             now,
             unix_ms: self.clock.unix_millis(),
-            roles: self.epoch_gates.forwarding_states(),
-            generation: self.io.fast_path_generation(),
+            roles: self.epoch_fences.forwarding_states(),
+            fast_path_generation: self.io.fast_path_generation(),
         };
         self.io.start_batch(now);
         self.shard.start_batch(context, &mut self.io);
@@ -170,8 +170,8 @@ impl Worker {
         match command {
             Command::InstallSessions(changes, committed_at) => {
                 self.shard.install(&changes, &mut self.io);
-                if self.install_lags.len() < MAX_LAG_SAMPLES {
-                    self.install_lags
+                if self.replication_lags.len() < MAX_REPLICATION_LAG_SAMPLES {
+                    self.replication_lags
                         .push(self.clock.now().saturating_since(committed_at));
                 }
             }
@@ -187,22 +187,25 @@ impl Worker {
             }
             Command::ListSessions(from, reply) => {
                 // The requester may have been cancelled, so a failed reply is ignored.
-                let _unwanted = reply.send(self.shard.reader().list_chunk(from));
+                let _unwanted = reply.send(self.shard.table_reader().list_chunk(from));
             }
             Command::ReadTraffic(sessions, reply) => {
-                let _unwanted =
-                    reply.send(self.shard.reader().session_traffic(&sessions, &self.io));
+                let _unwanted = reply.send(
+                    self.shard
+                        .table_reader()
+                        .session_traffic(&sessions, &self.io),
+                );
             }
             Command::SessionBreakdown(reply) => {
                 let _unwanted = reply.send(self.shard.state.table.take_breakdown());
             }
             Command::Digest(reply) => {
-                let mut report = self.shard.reader().report();
-                report.install_lags = std::mem::take(&mut self.install_lags);
+                let mut report = self.shard.table_reader().report();
+                report.install_lags = std::mem::take(&mut self.replication_lags);
                 let _unwanted = reply.send(report);
             }
             Command::AuditList(shards, from, reply) => {
-                let _unwanted = reply.send(self.shard.reader().audit_chunk(&shards, from));
+                let _unwanted = reply.send(self.shard.table_reader().audit_chunk(&shards, from));
             }
             Command::Trace(query, reply) => {
                 let _unwanted = reply.send(self.shard.trace(&query, &mut self.io));
@@ -233,8 +236,10 @@ impl Worker {
             // The sender may already use a new plan, which is then pending in this worker's command queue.
             self.process_commands();
             match handed_over {
-                HandOver::Frame(interface, input) => self.process_queued(interface, input),
-                HandOver::Injected(interface, input) => self.process_injected(interface, input),
+                HandOver::Frame(interface, input) => self.process_queued_frame(interface, input),
+                HandOver::Injected(interface, input) => {
+                    self.process_injected_frame(interface, input);
+                }
                 HandOver::Sessions(sessions) => {
                     self.shard.accept_migrated(sessions, &mut self.io);
                     let in_flight = &self.io.shared.migrations_in_flight;
@@ -247,8 +252,8 @@ impl Worker {
     }
 
     /// Processes a frame from the fabric or from a local service.
-    fn process_injected(&mut self, interface: Giid, input: QueuedFrame) {
-        if let Some(tap) = &self.io.ports.tap
+    fn process_injected_frame(&mut self, interface: Giid, input: QueuedFrame) {
+        if let Some(tap) = &self.io.ports.capture_tap
             && let PipelineStage::Arrived | PipelineStage::FromPeer = input.stage
         {
             tap.record_received(interface, &input.frame);
@@ -259,10 +264,10 @@ impl Worker {
         {
             self.io.count_received(port, 1, input.frame.len() as u64);
         }
-        self.process_queued(interface, input);
+        self.process_queued_frame(interface, input);
     }
 
-    fn process_queued(&mut self, interface: Giid, mut input: QueuedFrame) {
+    fn process_queued_frame(&mut self, interface: Giid, mut input: QueuedFrame) {
         let Some(ingress) = self.shard.port_of(interface) else {
             self.io.counters.drops.count(DropReason::NotForUs);
             return self.io.recycle_buffer(input.frame);
@@ -342,7 +347,7 @@ impl Worker {
 
     fn run_timers(&mut self, now: Instant, was_busy: bool) -> bool {
         let mut more = false;
-        let is_tick = self.timers.expire.is_due(now, was_busy);
+        let is_tick = self.timers.session_expiry.is_due(now, was_busy);
         if is_tick || self.shard.next_deadline().is_some_and(|at| at <= now) {
             more = self.shard.expire(&mut self.io);
             self.timers.schedule_expiry(now, more);
@@ -351,7 +356,7 @@ impl Worker {
                     .reserve_for_sessions(self.shard.table().len() * self.io.worker_inboxes.len());
             }
         }
-        if self.shard.is_dirty() && now >= self.timers.next_replication {
+        if self.shard.has_unpublished_changes() && now >= self.timers.next_replication {
             let offer = |changes| match self.events.offer(Event::Sessions(changes)) {
                 Ok(()) => Ok(()),
                 Err(Event::Sessions(refused)) => Err(refused),
@@ -363,14 +368,14 @@ impl Worker {
         if now >= self.timers.next_traffic_sample {
             self.timers.next_traffic_sample = self.shard.sample_traffic(&self.io);
         }
-        if self.timers.kernel_drops.is_due(now, was_busy) {
+        if self.timers.kernel_drop_poll.is_due(now, was_busy) {
             let before = self.io.counters.kernel_drops.get();
             self.io.count_kernel_drops();
             if self.io.counters.kernel_drops.get() > before {
-                self.timers.overrun_until = now + RX_OVERRUN_HOLD_TIME;
+                self.timers.rx_priority_until = now + RX_OVERRUN_HOLD_TIME;
             }
             let next = now + KERNEL_DROPS_INTERVAL;
-            self.timers.kernel_drops.schedule(next);
+            self.timers.kernel_drop_poll.schedule(next);
         }
         more
     }
@@ -381,7 +386,9 @@ impl Worker {
         self.shard
             .report_low_nat_ports(|address| events.offer(Event::NatBlocksLow { address }).is_ok());
         let offer = |event| events.offer(event).is_ok();
-        self.io.first_forwarded.report(|| self.clock.now(), offer);
+        self.io
+            .first_packet_tracker
+            .report(|| self.clock.now(), offer);
     }
 
     /// Blocks until a frame or message arrives, or a timer is due.
@@ -393,21 +400,24 @@ impl Worker {
         });
         if let Some(command) = command {
             self.handle_command(command);
-            self.timers.expire.mark_has_work();
+            self.timers.session_expiry.mark_has_work();
         }
     }
 
     fn sleep_time(&self) -> Duration {
         let (shard, timers) = (&self.shard, &self.timers);
-        let needs_tick =
-            self.is_retiring || self.io.first_forwarded.has_unreported() || shard.needs_tick();
+        let needs_tick = self.stops_when_idle
+            || self.io.first_packet_tracker.has_unreported_event()
+            || shard.needs_tick();
         let expiry = needs_tick.then_some(Instant::START);
         let expiry = expiry.or_else(|| shard.table().next_timer(MAX_SLEEP));
         let deadlines = [
-            timers.expire.deadline(expiry),
-            timers.kernel_drops.deadline(None),
+            timers.session_expiry.deadline(expiry),
+            timers.kernel_drop_poll.deadline(None),
             (!shard.table().is_empty()).then_some(timers.next_traffic_sample),
-            shard.is_dirty().then_some(timers.next_replication),
+            shard
+                .has_unpublished_changes()
+                .then_some(timers.next_replication),
             shard.next_deadline(),
             shard.revalidation_due(),
         ];

@@ -21,7 +21,7 @@ use ipnet::IpNet;
 use neighbor::{Action, NeighborCache};
 use runtime::{Clock, Mailbox, MailboxSender, Shutdown};
 use tokio::sync::oneshot;
-use types::{Giid, GroupFences, Hop, Instant, InterfaceAddress, MacAddr, NeighborRecord};
+use types::{Giid, GroupEpochGates, Hop, Instant, InterfaceAddress, MacAddr, NeighborRecord};
 use wire::{arp, build, ndp};
 
 use crate::fabric::LinkUsage;
@@ -68,12 +68,12 @@ pub(crate) struct WorkerNotifier {
 
 /// The task that owns the neighbour state machine, and the sockets on which it sends solicitations.
 pub(crate) struct NeighborActor {
-    pub(crate) machine: NeighborCache,
+    pub(crate) neighbor_cache: NeighborCache,
     pub(crate) messages: Mailbox<NeighborMessage>,
     pub(crate) topology: Arc<Topology>,
     pub(crate) tx_ports: Ports,
     pub(crate) shared: Arc<SharedState>,
-    pub(crate) gates: GroupFences,
+    pub(crate) epoch_fences: GroupEpochGates,
     pub(crate) clock: Clock,
     pub(crate) events: MailboxSender<Event>,
     pub(crate) workers: Vec<WorkerNotifier>,
@@ -112,7 +112,7 @@ impl NeighborActor {
     /// Handles pending messages and timers, and then publishes the neighbour table once.
     pub(crate) fn run_iteration(&mut self, first: Option<NeighborMessage>) {
         let now = self.clock.now();
-        self.tx_ports.tap = self.shared.capture_tap.load_full();
+        self.tx_ports.capture_tap = self.shared.capture_tap.load_full();
         let mut next = first;
         for _ in 0..MESSAGES_PER_ITERATION {
             let Some(message) = next.or_else(|| self.messages.try_next()) else {
@@ -133,14 +133,14 @@ impl NeighborActor {
         }
         // Timers repeat any message that a device refuses.
         let _dropped = self.tx_ports.flush();
-        self.replicate_learned();
+        self.replicate_learned_neighbors();
     }
 
     fn deadline(&self) -> Instant {
         let retry = self.clock.now() + Duration::from_millis(10);
         let retry = (!self.state.unreplicated.is_empty()).then_some(retry);
         let reports = self.state.membership_reports.next_deadline();
-        let others = [self.machine.next_deadline(), retry, reports];
+        let others = [self.neighbor_cache.next_deadline(), retry, reports];
         let others = others.into_iter().flatten();
         others.fold(self.state.next_scan_at, Ord::min)
     }
@@ -184,7 +184,7 @@ impl NeighborActor {
                 self.update_subnets();
             }
             NeighborMessage::Clear(interface, ip, reply) => {
-                let cleared = self.machine.clear(interface, ip);
+                let cleared = self.neighbor_cache.clear(interface, ip);
                 self.state.is_table_changed = true;
                 self.publish_table();
                 let _unwanted = reply.send(cleared);
@@ -194,17 +194,17 @@ impl NeighborActor {
     }
 
     fn handle_neighbor_event(&mut self, event: neighbor::Event, source: EventOrigin, now: Instant) {
-        for action in self.machine.handle(event, now) {
+        for action in self.neighbor_cache.handle(event, now) {
             match action {
                 Action::Solicit {
                     interface,
                     ip,
                     unicast,
-                } => self.solicit(NeighborKey { interface, ip }, unicast),
+                } => self.send_solicitation(NeighborKey { interface, ip }, unicast),
                 Action::Learned(record) => {
                     self.state.is_table_changed = true;
                     if source == EventOrigin::Local
-                        && self.gates.forwarding_states().is_any_active()
+                        && self.epoch_fences.forwarding_states().is_any_active()
                     {
                         let key = NeighborKey::of(&record);
                         self.state.unreplicated.insert(key, record);
@@ -212,7 +212,7 @@ impl NeighborActor {
                 }
                 Action::Unreachable { interface, ip } => {
                     self.state.is_table_changed = true;
-                    self.notify_failure(NeighborKey { interface, ip });
+                    self.notify_resolution_failure(NeighborKey { interface, ip });
                 }
                 Action::Forget { .. } => self.state.is_table_changed = true,
             }
@@ -233,8 +233,9 @@ impl NeighborActor {
         let shared = Arc::clone(&self.shared);
         let fast_path = shared.fast_path();
         for (NeighborKey { interface, ip }, entry) in map.iter() {
-            let is_used = fast_path.is_some_and(|it| it.take_used(&NeighborKey { interface, ip }));
-            if entry.take_used() || is_used {
+            let is_used = fast_path
+                .is_some_and(|it| it.take_neighbor_used_flag(&NeighborKey { interface, ip }));
+            if entry.take_used_flag() || is_used {
                 let event = neighbor::Event::Used { interface, ip };
                 self.handle_neighbor_event(event, EventOrigin::Local, now);
             }
@@ -253,14 +254,14 @@ impl NeighborActor {
         let probed: Vec<_> = gateways.filter(can_probe).collect();
         for &hop in &probed {
             let (interface, ip) = (hop.interface, hop.neighbor);
-            let known = self.machine.lookup(interface, ip);
+            let known = self.neighbor_cache.lookup(interface, ip);
             if known.is_none() {
                 // Creates the entry that stores the reply.
                 let event = neighbor::Event::Needed { interface, ip };
                 self.handle_neighbor_event(event, EventOrigin::Local, now);
             }
             let unicast = known.filter(|_| self.state.probes.is_answering(hop));
-            self.solicit(hop.into(), unicast);
+            self.send_solicitation(hop.into(), unicast);
         }
         *self.shared.responsive_gateways.lock() = self.state.probes.responsive_gateways();
         *self.shared.unresponsive_gateways.lock() =
@@ -270,7 +271,7 @@ impl NeighborActor {
     fn publish_table(&mut self) {
         if std::mem::take(&mut self.state.is_table_changed) {
             let old = self.shared.neighbors.load_full();
-            let new = Arc::new(NeighborMap::new(self.machine.iter(), &old));
+            let new = Arc::new(NeighborMap::new(self.neighbor_cache.iter(), &old));
             self.shared.neighbors.store(Arc::clone(&new));
             if let Some(fast_path) = self.shared.fast_path() {
                 fast_path.update_next_hops(&new);
@@ -281,7 +282,7 @@ impl NeighborActor {
         }
     }
 
-    fn replicate_learned(&mut self) {
+    fn replicate_learned_neighbors(&mut self) {
         if self.state.unreplicated.is_empty() {
             return;
         }
@@ -291,7 +292,7 @@ impl NeighborActor {
         }
     }
 
-    fn notify_failure(&self, neighbor: NeighborKey) {
+    fn notify_resolution_failure(&self, neighbor: NeighborKey) {
         for worker in &self.workers {
             // If a worker's queue is full, its own timeout drops the frames.
             let _times_out_anyway = worker.commands.offer(Command::NeighborFailed(neighbor));
@@ -303,14 +304,15 @@ impl NeighborActor {
         for interface in &self.topology.interfaces {
             let addresses = interface.plan.addresses.iter();
             let subnets: Vec<IpNet> = addresses.filter_map(InterfaceAddress::subnet).collect();
-            self.machine.set_subnets(interface.plan.giid, subnets);
+            self.neighbor_cache
+                .set_subnets(interface.plan.giid, subnets);
         }
     }
 
     /// Sends an ARP request or neighbour solicitation, if this node has a source address: its utility (per-node)
     /// address in any role, or the virtual address while active. A node that is active only for another group uses the
     /// unspecified (IPv4) or link-local (IPv6) address.
-    fn solicit(&mut self, neighbor: NeighborKey, unicast: Option<MacAddr>) {
+    fn send_solicitation(&mut self, neighbor: NeighborKey, unicast: Option<MacAddr>) {
         let Some(interface) = self.topology.by_giid(neighbor.interface) else {
             return;
         };
@@ -360,7 +362,7 @@ impl NeighborActor {
             return Some((address.ip, interface.mac));
         }
         let mac = interface.mac_for(AddressKind::Virtual, peer);
-        let roles = self.gates.forwarding_states();
+        let roles = self.epoch_fences.forwarding_states();
         if roles[interface.plan.group].is_active() || uses_peer_link {
             return Some((address.ip, mac));
         }

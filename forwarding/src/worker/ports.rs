@@ -42,7 +42,7 @@ impl DevicePort {
     }
 
     /// Adds the MAC addresses and trunk mode of `filter` to the device's receive filter.
-    pub(crate) fn extend_filter(&mut self, filter: &ReceiveFilter) -> io::Result<()> {
+    pub(crate) fn extend_receive_filter(&mut self, filter: &ReceiveFilter) -> io::Result<()> {
         if filter.is_trunk {
             self.port.accept_tagged()?;
         }
@@ -72,7 +72,7 @@ pub(crate) struct InterfacePort {
     pub(crate) counters: Arc<InterfaceCounters>,
     /// Relays frames over the fabric when one node uses the other's link. Present only on an interface that both nodes
     /// share.
-    pub(crate) relay: Option<LinkRelay>,
+    pub(crate) fabric_relay: Option<LinkRelay>,
 }
 
 /// The device ports and interfaces that a thread must use for a configuration.
@@ -89,7 +89,7 @@ pub(crate) struct Ports {
     interfaces: Vec<InterfacePort>,
     tagger: VlanTagger,
     /// The tap of the running packet capture, as loaded at the start of the batch.
-    pub(crate) tap: Option<Arc<Tap>>,
+    pub(crate) capture_tap: Option<Arc<Tap>>,
     /// Counts of the frames since the last flush that could not be queued on any port.
     unsent_counts: FlushReport,
 }
@@ -111,7 +111,7 @@ impl Ports {
             PortChange::Keep(position, filter) => {
                 let mut device = old.get_mut(position)?.take()?;
                 device.interfaces.clear();
-                if let Err(error) = device.extend_filter(&filter) {
+                if let Err(error) = device.extend_receive_filter(&filter) {
                     tracing::warn!(%error, "cannot change the receive filter of a device");
                 }
                 Some(device)
@@ -147,10 +147,10 @@ impl Ports {
         let interface = self.interfaces.get_mut(index.0)?;
         interface.counters.rx_packets.add(1);
         interface.counters.rx_bytes.add(frame.len() as u64);
-        if let Some(tap) = &self.tap {
+        if let Some(tap) = &self.capture_tap {
             tap.record_received(interface.giid, frame);
         }
-        if let Some(relay) = &mut interface.relay
+        if let Some(relay) = &mut interface.fabric_relay
             && relay.should_relay_to_peer(frame)
             && !relay.send_to_peer(frame, offload)
         {
@@ -168,13 +168,17 @@ impl Ports {
             self.unsent_counts.down += 1;
             return;
         };
-        if let Some(tap) = &self.tap {
+        if let Some(tap) = &self.capture_tap {
             tap.record_sent(interface.giid, frame);
         }
-        if let Some(relay) = interface.relay.as_mut().filter(|it| it.uses_peer_link()) {
+        if let Some(relay) = interface
+            .fabric_relay
+            .as_mut()
+            .filter(|it| it.uses_peer_link())
+        {
             let is_sent = relay.send_to_peer(frame, offload);
             self.unsent_counts.refused += u64::from(!is_sent);
-            return count_sent(&interface.counters, frame.len(), is_sent);
+            return count_tx_frame(&interface.counters, frame.len(), is_sent);
         }
         if device.interfaces.len() > 1 {
             device.queued.push((egress, frame.len()));
@@ -202,7 +206,7 @@ impl Ports {
             // A port reports only totals. A full queue refuses the last frames, so their interfaces get the drops.
             for (number, (index, length)) in (0..).zip(device.queued.drain(..)) {
                 if let Some(counters) = counters(index) {
-                    count_sent(counters, length, number < flushed.packets);
+                    count_tx_frame(counters, length, number < flushed.packets);
                 }
             }
         }
@@ -236,7 +240,7 @@ impl Ports {
     }
 }
 
-fn count_sent(counters: &InterfaceCounters, length: usize, is_sent: bool) {
+fn count_tx_frame(counters: &InterfaceCounters, length: usize, is_sent: bool) {
     if is_sent {
         counters.tx_packets.add(1);
         counters.tx_bytes.add(length as u64);

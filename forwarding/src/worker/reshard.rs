@@ -44,7 +44,7 @@ impl Worker {
             ReshardStep::DrainTable(reply) => {
                 // The sender has already changed the shard count, so load it first.
                 self.refresh_context();
-                self.drained_reply = Some(reply);
+                self.drained_table_sender = Some(reply);
             }
             ReshardStep::DetachAfXdp(reply) => {
                 for port in 0..self.io.ports.devices.len() {
@@ -62,7 +62,7 @@ impl Worker {
             ReshardStep::Retire => {
                 self.shard.hand_over_pending_frames(&mut self.io);
                 self.close_ports();
-                self.is_retiring = true;
+                self.stops_when_idle = true;
             }
         }
     }
@@ -87,9 +87,9 @@ impl Worker {
     pub(crate) fn migrate_sessions(&mut self) -> bool {
         let more = self.shard.migrate_next_batch(&mut self.io);
         if !more
-            && self.drained_reply.is_some()
+            && self.drained_table_sender.is_some()
             && let Some(table) = self.shard.take_drained_table()
-            && let Some(reply) = self.drained_reply.take()
+            && let Some(reply) = self.drained_table_sender.take()
         {
             // The requester frees the table, because that would delay packets for too long here.
             let _requester_gone = reply.send(table);
@@ -98,7 +98,7 @@ impl Worker {
     }
 
     /// Whether the worker is retiring and has no work left.
-    pub(crate) fn has_retired(&self) -> bool {
-        self.is_retiring && self.hand_over_queue.is_empty() && self.shard.is_idle()
+    pub(crate) fn is_ready_to_stop(&self) -> bool {
+        self.stops_when_idle && self.hand_over_queue.is_empty() && self.shard.is_idle()
     }
 }

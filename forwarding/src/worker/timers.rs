@@ -44,10 +44,10 @@ impl PeriodicTask {
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
     pub(crate) next_replication: Instant,
-    pub(crate) expire: PeriodicTask,
-    pub(crate) kernel_drops: PeriodicTask,
+    pub(crate) session_expiry: PeriodicTask,
+    pub(crate) kernel_drop_poll: PeriodicTask,
     /// Until this time, receiving has priority over opening sessions.
-    pub(crate) overrun_until: Instant,
+    pub(crate) rx_priority_until: Instant,
     pub(crate) next_traffic_sample: Instant,
 }
 
@@ -55,7 +55,7 @@ impl Timers {
     /// Schedules the next expiry run: at once if `more` sessions are due. Otherwise a worker that opens sessions faster
     /// than one run expires them would fill its table.
     pub(crate) fn schedule_expiry(&mut self, now: Instant, more: bool) {
-        self.expire
+        self.session_expiry
             .schedule(if more { now } else { now + EXPIRY_INTERVAL });
     }
 }
@@ -69,9 +69,9 @@ mod tests {
         let now = Instant::START + Duration::from_secs(1);
         let mut timers = Timers::default();
         timers.schedule_expiry(now, true);
-        assert_eq!(timers.expire.not_before, now);
+        assert_eq!(timers.session_expiry.not_before, now);
         timers.schedule_expiry(now, false);
-        assert_eq!(timers.expire.not_before, now + EXPIRY_INTERVAL);
+        assert_eq!(timers.session_expiry.not_before, now + EXPIRY_INTERVAL);
     }
 
     #[test]

@@ -6,8 +6,8 @@
 use types::{DropReason, Instant, SvrRole};
 use wire::svr::payload::{Header, Salt, Secret, TrafficKey};
 
-use crate::sequence::DuplicationSequence;
-use crate::session_handshake::MessageStamp;
+use crate::sequence::DuplicateSequenceNumbers;
+use crate::session_handshake::MessageTimestamp;
 
 /// The number of packets after which a payload key is replaced. It is below the limit for AES-GCM in RFC 8446 §5.5,
 /// even with jumbo frames.
@@ -25,7 +25,7 @@ pub struct Cipher {
     send_key: Option<SendKey>,
     receive_keys: Vec<ReceiveKey>,
     /// Packets sent up to this timestamp are refused as replays, because no replay window covers them.
-    replay_floor: Option<MessageStamp>,
+    replay_floor: Option<MessageTimestamp>,
 }
 
 #[derive(Debug)]
@@ -38,8 +38,8 @@ struct SendKey {
 #[derive(Debug)]
 struct ReceiveKey {
     key: TrafficKey,
-    replay_window: DuplicationSequence,
-    latest_stamp: MessageStamp,
+    replay_window: DuplicateSequenceNumbers,
+    latest_stamp: MessageTimestamp,
 }
 
 impl Cipher {
@@ -55,7 +55,7 @@ impl Cipher {
     }
 
     /// Refuses as replays all packets that the peer sent up to `stamp`.
-    pub fn refuse_until(&mut self, stamp: MessageStamp) {
+    pub fn set_replay_cutoff(&mut self, stamp: MessageTimestamp) {
         self.replay_floor = self.replay_floor.max(Some(stamp));
     }
 
@@ -91,13 +91,13 @@ impl Cipher {
     pub fn decrypt(
         &mut self,
         secrets: &[Secret],
-        horizon: MessageStamp,
+        horizon: MessageTimestamp,
         sealed: &[u8],
         out: &mut Vec<u8>,
     ) -> Result<(), DropReason> {
         const FORGED: DropReason = DropReason::PayloadForged;
         let header = Header::read(sealed).ok_or(FORGED)?;
-        let stamp = MessageStamp {
+        let stamp = MessageTimestamp {
             sent_us: header.sent_us,
             ..horizon
         };
@@ -124,7 +124,7 @@ impl Cipher {
         check_age?;
         let mut new = ReceiveKey {
             key,
-            replay_window: DuplicationSequence::default(),
+            replay_window: DuplicateSequenceNumbers::default(),
             latest_stamp: stamp,
         };
         new.check_replay(header.counter, stamp)?;
@@ -136,7 +136,7 @@ impl Cipher {
         if self.receive_keys.len() >= MAX_RECEIVE_KEYS {
             self.receive_keys.sort_by_key(|it| it.latest_stamp);
             let oldest = self.receive_keys.remove(0);
-            self.refuse_until(oldest.latest_stamp);
+            self.set_replay_cutoff(oldest.latest_stamp);
         }
         self.receive_keys.reserve_exact(1);
         self.receive_keys.push(key);
@@ -144,9 +144,9 @@ impl Cipher {
 }
 
 impl ReceiveKey {
-    fn check_replay(&mut self, counter: u32, stamp: MessageStamp) -> Result<(), DropReason> {
+    fn check_replay(&mut self, counter: u32, stamp: MessageTimestamp) -> Result<(), DropReason> {
         // One process wrote all packets of a key, so a takeover at the peer must not make any of them look newer.
-        let order = MessageStamp {
+        let order = MessageTimestamp {
             peer_process_seen_at: Instant::START,
             ..stamp
         };
@@ -184,7 +184,7 @@ mod tests {
     fn decrypt_packet(cipher: &mut Cipher, sealed: &[u8]) -> Result<Vec<u8>, DropReason> {
         let (mut out, horizon) = (
             Vec::new(),
-            MessageStamp {
+            MessageTimestamp {
                 peer_process_seen_at: Instant::START,
                 sent_us: 0,
             },

@@ -6,7 +6,7 @@
 //!
 //! [`PeerPath`] tracks the liveness and quality of a path, [`PathPreference`] selects a path, and [`waypoint`]
 //! allocates ports. [`MetadataHandshake`] decides which packets carry metadata, [`SecurityPolicy`] authenticates it,
-//! and [`DuplicationSequence`] numbers duplicated packets. The protocol is specified in docs/protocol/svr-metadata.md.
+//! and [`DuplicateSequenceNumbers`] numbers duplicated packets. The protocol is specified in docs/protocol/svr-metadata.md.
 
 mod cipher;
 mod hole_punch;
@@ -23,7 +23,7 @@ pub use cipher::Cipher;
 pub use link_test::MeasuredQuality;
 pub use path::{PathState, PeerPath, Status};
 pub use path_selection::{PathPreference, Resiliency, Sla};
-pub use plan::{PathPlan, PathTimers, Plan, RecoveryDetection};
+pub use plan::{LostSessionDetection, PathPlan, PathTimers, Plan};
 pub use security::SecurityPolicy;
-pub use sequence::DuplicationSequence;
+pub use sequence::DuplicateSequenceNumbers;
 pub use session_handshake::MetadataHandshake;

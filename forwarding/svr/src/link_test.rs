@@ -10,7 +10,7 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(10);
 /// A probe without a reply after this long counts as lost.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The number of recent link tests over which loss is computed.
-const LOSS_WINDOW_TESTS: usize = 10;
+const TESTS_PER_LOSS_WINDOW: usize = 10;
 
 /// The latency, jitter and loss of an SVR path, as measured by periodic probes.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -118,7 +118,7 @@ impl LinkTest {
         let answers: Vec<_> = self.round_trips.drain(..).flatten().collect();
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let (probes, answered) = (u32::from(self.probes_per_test), count(answers.len()));
-        self.lost_per_test.truncate(LOSS_WINDOW_TESTS - 1);
+        self.lost_per_test.truncate(TESTS_PER_LOSS_WINDOW - 1);
         self.lost_per_test.push_front(probes - answered);
         let sent = probes * count(self.lost_per_test.len());
         let loss = self.lost_per_test.iter().sum::<u32>() * 10_000 / sent;

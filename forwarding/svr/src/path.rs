@@ -24,7 +24,7 @@ use crate::plan::PathPlan;
 /// The interval between BFD packets while the session is not up (RFC 5880 §6.8.3).
 const BFD_SLOW_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of peer processes whose last hello timestamp is kept for replay detection.
-const MAX_TRACKED_SENDERS: usize = 8;
+const MAX_TRACKED_PEER_PROCESSES: usize = 8;
 /// The size of the replay window for the peer's probes. A probe is answered unless this many have overtaken it.
 const PROBE_REPLAY_WINDOW: usize = 32;
 
@@ -63,15 +63,15 @@ pub struct PathState {
     /// The peer's address and port as seen here, after any NAT on the path.
     pub remote: Endpoint,
     /// The local address and port as seen by the peer.
-    pub observed_local: Option<Endpoint>,
+    pub local_seen_by_peer: Option<Endpoint>,
     /// The capabilities that the peer has announced; empty before its first hello.
     pub capabilities: Capabilities,
     /// When the first hello from the peer's current process was received.
-    pub peer_process_seen_at: Instant,
+    pub peer_process_first_seen_at: Instant,
     /// When the peer was last found to have lost its sessions.
-    pub sessions_lost_at: Option<Instant>,
+    pub peer_lost_sessions_at: Option<Instant>,
     /// When the peer's other node last took over, if that node sends an inventory of its sessions.
-    pub taken_over_at: Option<Instant>,
+    pub peer_takeover_at: Option<Instant>,
     /// When the source port of the peer's hellos last changed, which means that a NAT on the path lost its mappings.
     pub nat_remapped_at: Option<Instant>,
     /// The measured quality; `None` before the first link test.
@@ -82,17 +82,17 @@ pub struct PathState {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Hello {
     /// The BFD control packet.
-    pub control: ControlPacket,
+    pub bfd_packet: ControlPacket,
     /// The source address and port of the hello.
     pub from: Endpoint,
     /// The peer process that sent the hello.
     pub sender: SenderId,
     /// How long the sender has been the active node, if it inherited none of this router's sessions; otherwise `None`.
-    pub fresh_start_age: Option<Duration>,
+    pub active_without_sessions_for: Option<Duration>,
     /// The send time in Unix microseconds, on the sender's clock.
     pub sent_us: u64,
     /// This router's address and port as seen by the sender of the hello.
-    pub observed_local: Option<Endpoint>,
+    pub local_seen_by_peer: Option<Endpoint>,
     /// The capabilities that the sender announces.
     pub capabilities: Capabilities,
 }
@@ -147,7 +147,7 @@ impl PeerPath {
         let [a, b, c, d, ..] = splitmix64(seed).to_be_bytes();
         let discriminator = NonZeroU32::MIN | u32::from_be_bytes([a, b, c, d]);
         Self {
-            state: PathState::unknown(&plan, now),
+            state: PathState::initial(&plan, now),
             bfd: new_bfd_session(&plan, discriminator, now),
             discriminator,
             status_deadline: now + startup_grace_period(&plan),
@@ -186,7 +186,7 @@ impl PeerPath {
 
     /// Whether `hello` may be accepted: it is not a replay, and does not belong to another path.
     pub fn accepts_hello(&self, hello: &Hello) -> bool {
-        let is_ours = match hello.control.your_discriminator {
+        let is_ours = match hello.bfd_packet.your_discriminator {
             Some(named) if named == self.discriminator => true,
             // A hello without the local discriminator must not change the remote endpoint of a path that is up.
             Some(_) | None => self.state.status != Status::Up || hello.from == self.state.remote,
@@ -227,7 +227,7 @@ impl PeerPath {
         let of_bfd = match event {
             Event::Hello(hello) => {
                 self.on_hello(&hello, now);
-                self.bfd.handle(bfd::Event::Received(hello.control), now)
+                self.bfd.handle(bfd::Event::Received(hello.bfd_packet), now)
             }
             Event::ProbeReply(probe) => {
                 let test = self.link_test.as_mut();
@@ -264,14 +264,14 @@ impl PeerPath {
     fn on_hello(&mut self, hello: &Hello, now: Instant) {
         let present = self.recent_senders.first().map(|(speaker, _)| *speaker);
         if let Some(former) = present.filter(|former| *former != hello.sender) {
-            self.state.peer_process_seen_at = now;
+            self.state.peer_process_first_seen_at = now;
             self.recent_probe_times.clear();
             let is_takeover =
                 former.cluster == hello.sender.cluster && former.node != hello.sender.node;
-            if hello.fresh_start_age.is_some() || !is_takeover {
-                self.state.sessions_lost_at = Some(now);
-            } else if hello.capabilities.has(Capabilities::INVENTORY) {
-                self.state.taken_over_at = Some(now);
+            if hello.active_without_sessions_for.is_some() || !is_takeover {
+                self.state.peer_lost_sessions_at = Some(now);
+            } else if hello.capabilities.has(Capabilities::SESSION_LIST) {
+                self.state.peer_takeover_at = Some(now);
             }
             self.bfd = new_bfd_session(&self.plan, self.discriminator, now);
             if self.state.status == Status::Up {
@@ -284,9 +284,9 @@ impl PeerPath {
             *age <= now.saturating_since(self.started_at) + startup_grace_period(&self.plan)
         };
         if present.is_none()
-            && let Some(age) = hello.fresh_start_age.filter(is_unseen)
+            && let Some(age) = hello.active_without_sessions_for.filter(is_unseen)
         {
-            self.state.sessions_lost_at =
+            self.state.peer_lost_sessions_at =
                 Some(Instant::START + now.saturating_since(Instant::START + age));
         }
         let remote = self.state.remote;
@@ -299,15 +299,15 @@ impl PeerPath {
             self.bfd = new_bfd_session(&self.plan, self.discriminator, now);
         }
         self.recent_senders.retain(|(it, _)| *it != hello.sender);
-        self.recent_senders.truncate(MAX_TRACKED_SENDERS - 1);
+        self.recent_senders.truncate(MAX_TRACKED_PEER_PROCESSES - 1);
         self.recent_senders.insert(0, (hello.sender, hello.sent_us));
         self.state.remote = hello.from;
-        self.state.observed_local = hello.observed_local.or(self.state.observed_local);
+        self.state.local_seen_by_peer = hello.local_seen_by_peer.or(self.state.local_seen_by_peer);
         self.state.capabilities = hello.capabilities;
         let required_min_rx = self.plan.timers.required_min_rx;
-        let interval = required_min_rx.max(hello.control.desired_min_tx);
+        let interval = required_min_rx.max(hello.bfd_packet.desired_min_tx);
         let local = Endpoint::new(self.plan.local, PORT);
-        let is_behind_nat = self.state.observed_local.is_some_and(|it| it != local);
+        let is_behind_nat = self.state.local_seen_by_peer.is_some_and(|it| it != local);
         self.hole_punch
             .on_hello_received(is_behind_nat.then_some(interval), now);
     }
@@ -356,16 +356,16 @@ impl PathState {
     }
 
     /// The initial state of a path, before any hello was received.
-    pub fn unknown(plan: &PathPlan, now: Instant) -> Self {
+    pub fn initial(plan: &PathPlan, now: Instant) -> Self {
         Self {
             status: Status::Unknown,
             status_since: now,
             remote: Endpoint::new(plan.remote, PORT),
-            observed_local: None,
+            local_seen_by_peer: None,
             capabilities: Capabilities::default(),
-            peer_process_seen_at: now,
-            sessions_lost_at: None,
-            taken_over_at: None,
+            peer_process_first_seen_at: now,
+            peer_lost_sessions_at: None,
+            peer_takeover_at: None,
             nat_remapped_at: None,
             quality: None,
         }

@@ -15,7 +15,7 @@ pub struct PathPreference {
     pub peers: Vec<Name>,
     /// The cost of each path label (vector); `None` for a label whose paths are never used. Unlisted labels cost more
     /// than all listed ones.
-    pub vector_costs: Vec<(Name, Option<u32>)>,
+    pub path_label_costs: Vec<(Name, Option<u32>)>,
     /// The quality limits that a path must meet; `None` if quality is ignored.
     pub sla: Option<Sla>,
     /// The conditions under which an existing session moves to another path.
@@ -51,7 +51,7 @@ pub enum Resiliency {
 
 /// The usability class of a path, best first.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-enum PathClass {
+enum PathUsability {
     Good,
     Untried,
     ViolatesSla,
@@ -59,7 +59,7 @@ enum PathClass {
 }
 
 /// The sort key of a path, lowest first: class, vector cost, position of the peer in the list, and adjacency cost.
-type PathRank = (PathClass, u32, usize, u32);
+type PathRank = (PathUsability, u32, usize, u32);
 
 impl PathPreference {
     /// Selects the best of `paths` for a new session. `spread` is a hash that breaks ties.
@@ -84,7 +84,7 @@ impl PathPreference {
             return true;
         }
         match (self.resiliency, self.rank(from.0, from.1)) {
-            (Resiliency::None, _) | (_, Some((PathClass::Untried, ..))) => false,
+            (Resiliency::None, _) | (_, Some((PathUsability::Untried, ..))) => false,
             (_, None) => true,
             (Resiliency::Failover | Resiliency::PacketDuplication, Some(from)) => to.0 < from.0,
             (Resiliency::RevertibleFailover, Some(from)) => to < from,
@@ -93,7 +93,7 @@ impl PathPreference {
 
     /// Whether the configuration allows the service's sessions on this path, whatever its status and quality.
     pub fn allows(&self, plan: &PathPlan) -> bool {
-        self.peers.contains(&plan.peer) && self.vector_cost(plan).is_some()
+        self.peers.contains(&plan.peer) && self.path_label_cost(plan).is_some()
     }
 
     /// The sort key of a path; `None` if the path must not be used.
@@ -104,17 +104,17 @@ impl PathPreference {
         let class = match (state.status, missed) {
             (Status::Down, _) => return None,
             (_, Some((sla, _))) if !sla.is_best_effort => return None,
-            (Status::HoldDown, _) => PathClass::HoldDown,
-            (Status::Up | Status::Unknown, Some(_)) => PathClass::ViolatesSla,
-            (Status::Unknown, None) => PathClass::Untried,
-            (Status::Up, None) => PathClass::Good,
+            (Status::HoldDown, _) => PathUsability::HoldDown,
+            (Status::Up | Status::Unknown, Some(_)) => PathUsability::ViolatesSla,
+            (Status::Unknown, None) => PathUsability::Untried,
+            (Status::Up, None) => PathUsability::Good,
         };
-        Some((class, self.vector_cost(plan)?, position, plan.cost))
+        Some((class, self.path_label_cost(plan)?, position, plan.cost))
     }
 
-    fn vector_cost(&self, plan: &PathPlan) -> Option<u32> {
-        let mut vectors = self.vector_costs.iter();
-        let named = vectors.find(|(name, _)| Some(name) == plan.vector.as_ref());
+    fn path_label_cost(&self, plan: &PathPlan) -> Option<u32> {
+        let mut vectors = self.path_label_costs.iter();
+        let named = vectors.find(|(name, _)| Some(name) == plan.path_label.as_ref());
         named.map_or(Some(u32::MAX), |(_, cost)| *cost)
     }
 }

@@ -15,11 +15,11 @@ use crate::security::SecurityPolicy;
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The peering name by which peers identify this router.
-    pub name: Name,
-    /// The router's configured name. Two routers with the same peering name ([`Plan::name`]) share no sessions.
-    pub router: Name,
+    pub peering_name: Name,
+    /// The router's configured name. Two routers with the same peering name ([`Plan::peering_name`]) share no sessions.
+    pub router_name: Name,
     /// How sessions that a peer has lost are detected.
-    pub recovery: RecoveryDetection,
+    pub recovery: LostSessionDetection,
     /// The configured paths to SVR peers, one per adjacency.
     pub paths: Vec<Arc<PathPlan>>,
     /// The services whose payload is encrypted, with their secrets. The first secret encrypts.
@@ -29,9 +29,9 @@ pub struct Plan {
 impl Default for Plan {
     fn default() -> Self {
         Self {
-            name: Name::from("unnamed"),
-            router: Name::from("unnamed"),
-            recovery: RecoveryDetection::PacketBased,
+            peering_name: Name::from("unnamed"),
+            router_name: Name::from("unnamed"),
+            recovery: LostSessionDetection::PacketBased,
             paths: Vec::new(),
             encrypted_services: BTreeMap::new(),
         }
@@ -40,7 +40,7 @@ impl Default for Plan {
 
 /// The `session-recovery-detection` setting: how sessions that a peer has lost are detected.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum RecoveryDetection {
+pub enum LostSessionDetection {
     /// Sessions that a router has lost are not recovered.
     Disabled,
     /// A router that receives a packet of an unknown session requests its metadata.
@@ -50,7 +50,7 @@ pub enum RecoveryDetection {
     InactivityBased(Duration),
 }
 
-impl RecoveryDetection {
+impl LostSessionDetection {
     /// The inactivity time after which a session gets a health check; `None` in the other modes.
     pub const fn inactivity_timeout(self) -> Option<Duration> {
         match self {
@@ -76,13 +76,13 @@ pub struct PathPlan {
     /// The next hop towards the peer; `None` if the peer is on-link or the FIB provides the route.
     pub gateway: Option<IpAddr>,
     /// The path's label (vector), to which service-policies assign a cost.
-    pub vector: Option<Name>,
+    pub path_label: Option<Name>,
     /// The adjacency's cost, which breaks ties between paths with equal vector cost; lower is better.
     pub cost: u32,
     /// The range of the peer's waypoint ports to which sessions are opened.
     pub responder_ports: RangeInclusive<u16>,
     /// The maximum number of sessions that this router opens on the path.
-    pub max_waypoints: usize,
+    pub max_sessions: usize,
     /// The interval of each session's NAT keepalives, if enabled.
     pub nat_keepalive_interval: Option<Duration>,
     /// The BFD and link test timers.

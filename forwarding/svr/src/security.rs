@@ -14,7 +14,7 @@ pub struct SecurityPolicy {
     /// The authentication keys with their IDs. The first key signs; all are accepted.
     pub keys: Vec<(u32, MetadataKey)>,
     /// Whether signatures expire after a few seconds, which requires synchronized clocks on both routers.
-    pub is_time_based: bool,
+    pub signatures_expire: bool,
     /// Whether the metadata attributes are encrypted.
     pub encrypts_attributes: bool,
 }
@@ -56,7 +56,7 @@ impl SecurityPolicy {
         let mut keys = self.keys.iter();
         let key = keys.find(|(id, _)| Some(*id) == block.header.security_id);
         let key = key.filter(|(_, key)| key.verify(payload, self.signature_time_window(unix_ms)));
-        let signed = key.zip(block.rest.split_last_chunk::<TAG_LEN>());
+        let signed = key.zip(block.following_bytes.split_last_chunk::<TAG_LEN>());
         let ((_, key), (data, _)) = signed.ok_or(DropReason::MetadataForged)?;
         let section = if self.encrypts_attributes {
             key.decrypt(block.attributes, buffer)
@@ -70,7 +70,7 @@ impl SecurityPolicy {
     /// The send time before which a peer's messages are rejected as replays, on a node that became active at `unix_ms`
     /// and has not yet learned the peer's clock from a hello.
     pub const fn initial_replay_cutoff_us(&self, unix_ms: u64) -> u64 {
-        if self.is_time_based {
+        if self.signatures_expire {
             unix_ms.saturating_mul(1_000)
         } else {
             u64::MAX
@@ -78,7 +78,7 @@ impl SecurityPolicy {
     }
 
     fn signature_time_window(&self, unix_ms: u64) -> Option<TimeWindow> {
-        self.is_time_based
+        self.signatures_expire
             .then(|| TimeWindow::from_unix_ms(unix_ms))
     }
 }

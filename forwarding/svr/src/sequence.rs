@@ -1,21 +1,21 @@
 //! Packet replication and elimination (RFC 8655 §3.2.2.2), with the vector recovery algorithm of IEEE 802.1CB.
 
-use crate::session_handshake::MessageStamp;
+use crate::session_handshake::MessageTimestamp;
 
 /// The size of the duplicate detection window. A copy that this many packets have overtaken is discarded.
 const WINDOW_SIZE: u64 = 1_024;
 
 /// The sequence numbers of one session's duplicated packets, in both directions. They are not replicated.
 #[derive(Clone, Debug, Default)]
-pub struct DuplicationSequence {
+pub struct DuplicateSequenceNumbers {
     last_sent_number: Option<u64>,
     /// The highest sequence number delivered, and the latest message stamp.
-    newest: Option<(u64, MessageStamp)>,
+    newest: Option<(u64, MessageTimestamp)>,
     /// A ring bitmap of the delivered sequence numbers up to `newest`.
     delivered: [u64; 16],
 }
 
-impl DuplicationSequence {
+impl DuplicateSequenceNumbers {
     /// Returns the sequence number of the next packet to the peer. The first number is the time in microseconds, so a
     /// node that takes over starts far from its predecessor's numbers.
     pub fn next_number(&mut self, unix_ms: u64) -> u64 {
@@ -27,7 +27,7 @@ impl DuplicationSequence {
     /// Whether the peer's packet with this sequence number has not been delivered yet. A number outside the window is
     /// accepted only with a newer `stamp`, which indicates a takeover or heavy loss. Otherwise the packet is late or
     /// replayed.
-    pub fn is_new(&self, number: u64, stamp: MessageStamp) -> bool {
+    pub fn is_new(&self, number: u64, stamp: MessageTimestamp) -> bool {
         let Some((newest, latest)) = self.newest else {
             return true;
         };
@@ -39,21 +39,21 @@ impl DuplicationSequence {
     }
 
     /// Records the delivery of a packet that passed [`Self::is_new`].
-    pub fn mark_delivered(&mut self, number: u64, stamp: MessageStamp) {
+    pub fn mark_delivered(&mut self, number: u64, stamp: MessageTimestamp) {
         let near = self.newest.filter(|it| it.0.abs_diff(number) < WINDOW_SIZE);
         if near.is_none() {
             self.delivered.fill(0);
         }
         let (newest, latest) = near.unwrap_or((number, stamp));
         for (word, bit) in (newest..number).skip(1).map(bit_position) {
-            self.update_word(word, |it| it & !bit);
+            self.update_window_word(word, |it| it & !bit);
         }
         let (word, bit) = bit_position(number);
-        self.update_word(word, |it| it | bit);
+        self.update_window_word(word, |it| it | bit);
         self.newest = Some((newest.max(number), latest.max(stamp)));
     }
 
-    fn update_word(&mut self, word: usize, change: impl FnOnce(u64) -> u64) {
+    fn update_window_word(&mut self, word: usize, change: impl FnOnce(u64) -> u64) {
         if let Some(word) = self.delivered.get_mut(word) {
             *word = change(*word);
         }
@@ -76,7 +76,7 @@ mod tests {
     fn sequence_numbers_within_the_window_are_accepted_once_in_any_order() {
         for (base, spread) in [(0, 10), (0, 3_000), (u64::MAX - 21_000, 1_000)] {
             let (mut sequence, mut model) =
-                (DuplicationSequence::default(), BTreeSet::<u64>::new());
+                (DuplicateSequenceNumbers::default(), BTreeSet::<u64>::new());
             for number in (0..20_000).map(|step| base + step + splitmix64(step) % spread) {
                 let is_near = model
                     .last()
@@ -97,7 +97,7 @@ mod tests {
     #[test]
     fn window_jumps_to_the_new_senders_numbers_after_a_takeover() {
         for first in [5, 50_000] {
-            let mut sequence = DuplicationSequence::default();
+            let mut sequence = DuplicateSequenceNumbers::default();
             sequence.mark_delivered(9_000, stamp_at(1));
             assert!(sequence.is_new(first, stamp_at(2)));
             sequence.mark_delivered(first, stamp_at(2));
@@ -105,8 +105,8 @@ mod tests {
         }
     }
 
-    const fn stamp_at(sent_us: u64) -> MessageStamp {
-        MessageStamp {
+    const fn stamp_at(sent_us: u64) -> MessageTimestamp {
+        MessageTimestamp {
             peer_process_seen_at: types::Instant::START,
             sent_us,
         }

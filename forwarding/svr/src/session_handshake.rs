@@ -23,7 +23,7 @@ use wire::svr::HealthCheck;
 pub use state::{RetryState, State};
 
 /// The time between two health checks of a session.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay before the context is first retransmitted in a packet of its own. The delay doubles with each retry.
 const INITIAL_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The maximum number of times that the retry interval of a session's context doubles. A restarted router may need a
@@ -31,14 +31,14 @@ const INITIAL_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_BACKOFF_DOUBLINGS: u8 = 5;
 /// The number of consecutive session contexts, or the time for which they arrive, after which a flow counts as one-way
 /// and the acknowledgement is sent in a packet of its own.
-const ONE_WAY_THRESHOLD: (u8, Duration) = (8, Duration::from_millis(500));
+const ONE_WAY_FLOW_THRESHOLD: (u8, Duration) = (8, Duration::from_millis(500));
 /// The minimum time between two packets that the router generates for one session, so that packets in flight do not
 /// each trigger a reply.
 const MIN_CONTROL_PACKET_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A timestamp that orders the signed messages of an SVR peer, even across its restarts and takeovers.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub struct MessageStamp {
+pub struct MessageTimestamp {
     /// When the peer's current process was first seen, on the local clock.
     pub peer_process_seen_at: Instant,
     /// The message's send time in Unix microseconds, on the peer's clock.
@@ -98,7 +98,7 @@ pub enum MetadataMessage {
     SessionExists,
     /// *Enable metadata*, sent out of band to report that the session's waypoints no longer work.
     EnableMetadata,
-    /// The [sequence number](crate::DuplicationSequence) of a packet that is duplicated over two paths.
+    /// The [sequence number](crate::DuplicateSequenceNumbers) of a packet that is duplicated over two paths.
     SequenceNumber(u64),
 }
 
@@ -141,7 +141,7 @@ pub struct MetadataHandshake {
     last_received_at: Instant,
     /// When the peer last confirmed the session, or was last assumed to have lost it.
     confirmed_at: Instant,
-    last_message: Option<MessageStamp>,
+    last_message: Option<MessageTimestamp>,
     /// The number of consecutive contexts received, and when the first of them arrived.
     consecutive_contexts: Option<(u8, Instant)>,
     /// The earliest time at which the next control packet may be generated for the session.
@@ -189,19 +189,19 @@ impl MetadataHandshake {
     }
 
     /// Whether a signed message with `stamp` is newer than all earlier ones. Two machines' clocks are never compared.
-    pub fn is_newest(&self, stamp: MessageStamp) -> bool {
+    pub fn is_newest(&self, stamp: MessageTimestamp) -> bool {
         self.last_message.is_none_or(|last| stamp > last)
     }
 
     /// Records `stamp`, and returns whether it is newer than all earlier ones. A replay then returns `false`.
-    pub fn accept_if_newest(&mut self, stamp: MessageStamp) -> bool {
+    pub fn accept_if_newest(&mut self, stamp: MessageTimestamp) -> bool {
         let is_news = self.is_newest(stamp);
         self.last_message = self.last_message.max(Some(stamp));
         is_news
     }
 
     /// Returns whether a NAT keepalive is due, and if so starts the next `interval`.
-    pub fn take_keepalive(&mut self, interval: Duration, now: Instant) -> bool {
+    pub fn take_due_keepalive(&mut self, interval: Duration, now: Instant) -> bool {
         let is_due = self.last_keepalive_at + interval <= now;
         if is_due {
             self.last_keepalive_at = now;
@@ -218,9 +218,9 @@ impl MetadataHandshake {
                 self.on_peer_alive(now, Some(MetadataMessage::SessionExists))
             }
             Event::Acknowledged => self.on_confirmed(State::Active, now),
-            Event::ContextReceived => self.on_context(now),
+            Event::ContextReceived => self.on_session_context(now),
             Event::ContextNeedsAck => HandshakeOutput {
-                message: self.rate_limited(MetadataMessage::Acknowledgement, now),
+                message: self.pass_rate_limit(MetadataMessage::Acknowledgement, now),
                 ..self.on_confirmed(State::Active, now)
             },
             Event::EnableMetadata => self.resync(now),
@@ -230,23 +230,23 @@ impl MetadataHandshake {
                 self.resync(now)
             }
             Event::NatRemapped(at) if at > self.last_received_at && self.can_start_probing() => {
-                let due = RetryState::first(now, Duration::ZERO);
-                self.enter(State::Probing(due), Some(HealthEvent::Probing))
+                let due = RetryState::first_attempt(now, Duration::ZERO);
+                self.enter_state(State::Probing(due), Some(HealthEvent::Probing))
             }
-            Event::Moved => self.enter(State::Opening, None),
+            Event::Moved => self.enter_state(State::Opening, None),
             Event::DatagramSessionMoved => {
-                let retry = RetryState::first(now, INITIAL_RETRY_INTERVAL);
-                self.enter(State::Moving(retry), None)
+                let retry = RetryState::first_attempt(now, INITIAL_RETRY_INTERVAL);
+                self.enter_state(State::Moving(retry), None)
             }
-            Event::WaypointsAbandoned => self.enter(State::AwaitingMove, None),
+            Event::WaypointsAbandoned => self.enter_state(State::AwaitingMove, None),
             Event::PathDown if self.state != State::AwaitingMove => {
-                self.enter(State::ResponderPathDown, None)
+                self.enter_state(State::ResponderPathDown, None)
             }
             Event::PathUp if self.state == State::ResponderPathDown => {
-                self.enter(State::Active, None)
+                self.enter_state(State::Active, None)
             }
             Event::InactivityTimeout if self.is_active() => {
-                self.enter(State::Suspect, Some(HealthEvent::Suspect))
+                self.enter_state(State::Suspect, Some(HealthEvent::Suspect))
             }
             Event::Tick => self.tick(now),
             Event::PeerRestarted(_)
@@ -275,16 +275,16 @@ impl MetadataHandshake {
                 (Some(MetadataMessage::Context), None)
             }
             State::ResponderPathDown | State::AwaitingMove => (
-                self.rate_limited(MetadataMessage::EnableMetadata, now),
+                self.pass_rate_limit(MetadataMessage::EnableMetadata, now),
                 None,
             ),
             State::Suspect => {
-                self.state = State::Probing(RetryState::first(now, CHECK_INTERVAL));
+                self.state = State::Probing(RetryState::first_attempt(now, HEALTH_CHECK_INTERVAL));
                 (check(HealthCheck::Request), Some(HealthEvent::Probing))
             }
             State::Probing(tries) if tries.next_retry_at <= now => (
                 check(HealthCheck::Retry),
-                tries.record_retry(now + CHECK_INTERVAL),
+                tries.record_retry(now + HEALTH_CHECK_INTERVAL),
             ),
             State::Active | State::Probing(_) => (None, None),
         };
@@ -307,16 +307,17 @@ impl MetadataHandshake {
         HandshakeOutput::new(message, None)
     }
 
-    fn on_context(&mut self, now: Instant) -> HandshakeOutput {
+    fn on_session_context(&mut self, now: Instant) -> HandshakeOutput {
         let (count, since) = self.consecutive_contexts.unwrap_or((0, now));
-        let (many, long) = ONE_WAY_THRESHOLD;
+        let (many, long) = ONE_WAY_FLOW_THRESHOLD;
         let is_one_way = count + 1 >= many || now.saturating_since(since) >= long;
         self.consecutive_contexts = (!is_one_way).then_some((count + 1, since));
         let next = match self.role {
             SvrRole::Responder if !is_one_way => State::Answering,
             SvrRole::Responder | SvrRole::Initiator => State::Active,
         };
-        let message = is_one_way.then(|| self.rate_limited(MetadataMessage::Acknowledgement, now));
+        let message =
+            is_one_way.then(|| self.pass_rate_limit(MetadataMessage::Acknowledgement, now));
         HandshakeOutput {
             message: message.flatten(),
             ..self.on_confirmed(next, now)
@@ -326,10 +327,10 @@ impl MetadataHandshake {
     fn on_confirmed(&mut self, next: State, now: Instant) -> HandshakeOutput {
         (self.last_received_at, self.confirmed_at) = (now, now);
         let State::Resync(tries) = self.state else {
-            return self.enter(next, None);
+            return self.enter_state(next, None);
         };
         let outage = now.saturating_since(tries.started_at);
-        self.enter(next, Some(HealthEvent::Recovered(outage)))
+        self.enter_state(next, Some(HealthEvent::Recovered(outage)))
     }
 
     fn resync(&mut self, now: Instant) -> HandshakeOutput {
@@ -340,7 +341,9 @@ impl MetadataHandshake {
             | State::Suspect
             | State::Probing(_)
             | State::ResponderPathDown
-            | State::AwaitingMove => State::Resync(RetryState::first(now, INITIAL_RETRY_INTERVAL)),
+            | State::AwaitingMove => {
+                State::Resync(RetryState::first_attempt(now, INITIAL_RETRY_INTERVAL))
+            }
         };
         HandshakeOutput::new(Some(MetadataMessage::Context), None)
     }
@@ -357,7 +360,11 @@ impl MetadataHandshake {
         HandshakeOutput::new(Some(MetadataMessage::Context), health_event)
     }
 
-    fn rate_limited(&mut self, message: MetadataMessage, now: Instant) -> Option<MetadataMessage> {
+    fn pass_rate_limit(
+        &mut self,
+        message: MetadataMessage,
+        now: Instant,
+    ) -> Option<MetadataMessage> {
         let may = self.next_control_packet_at <= now;
         if may {
             self.next_control_packet_at = now + MIN_CONTROL_PACKET_INTERVAL;
@@ -365,7 +372,11 @@ impl MetadataHandshake {
         may.then_some(message)
     }
 
-    const fn enter(&mut self, state: State, health_event: Option<HealthEvent>) -> HandshakeOutput {
+    const fn enter_state(
+        &mut self,
+        state: State,
+        health_event: Option<HealthEvent>,
+    ) -> HandshakeOutput {
         self.state = state;
         HandshakeOutput::new(None, health_event)
     }

@@ -17,7 +17,7 @@ const FIRST_RESPONDER_PORT: u16 = 16_385;
 const LAST_RESPONDER_PORT: u16 = 65_533;
 const RESPONDER_PORT_COUNT: u16 = (LAST_RESPONDER_PORT - FIRST_RESPONDER_PORT) / 2 + 1;
 /// The lowest port that a `port-range` may contain.
-const MIN_RANGE_PORT: u16 = 1_025;
+const MIN_CONFIGURABLE_PORT: u16 = 1_025;
 /// The number of initiator waypoint ports available to each of a router's two nodes.
 const PORTS_PER_NODE: u16 = RESPONDER_PORT_COUNT / 2;
 const MAX_ALLOCATION_ATTEMPTS: u16 = 64;
@@ -55,7 +55,7 @@ impl WaypointPort {
     /// Wraps `port`; `None` if it is not a valid responder port.
     #[inline]
     pub fn new(port: u16) -> Option<Self> {
-        (port >= MIN_RANGE_PORT && !port.is_multiple_of(2)).then_some(Self(port))
+        (port >= MIN_CONFIGURABLE_PORT && !port.is_multiple_of(2)).then_some(Self(port))
     }
 
     /// The responder port of the session whose forward flow key is `context`, before any `port-range` is applied.
@@ -67,7 +67,7 @@ impl WaypointPort {
     /// The responder port of an arriving packet with `key`, if the packet could be one between waypoints. Only the
     /// initiator's port may have been translated.
     #[inline]
-    pub fn of_arriving(key: &FlowKey) -> Option<Self> {
+    pub fn of_arriving_packet(key: &FlowKey) -> Option<Self> {
         let as_initiator =
             || Self::new(key.src.port).filter(|_| key.dst.port >= FIRST_INITIATOR_PORT);
         let port = Self::new(key.dst.port).or_else(as_initiator);
@@ -183,11 +183,11 @@ mod tests {
                 protocol: Protocol::UDP,
             };
             assert_eq!(
-                WaypointPort::of_arriving(&between(port)),
+                WaypointPort::of_arriving_packet(&between(port)),
                 Some(waypoint_port)
             );
             assert_eq!(
-                WaypointPort::of_arriving(&between(16_384).reversed()),
+                WaypointPort::of_arriving_packet(&between(16_384).reversed()),
                 Some(waypoint_port)
             );
             ports.insert(waypoint_port.get());

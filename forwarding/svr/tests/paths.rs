@@ -142,19 +142,19 @@ fn measure_quality(round_trip: impl Fn(u64) -> Option<u64>) -> MeasuredQuality {
             for action in ends.get_mut(end).unwrap().handle(event, now) {
                 sent_us += 1;
                 match action {
-                    Action::SendHello(control) => events.push_back((
+                    Action::SendHello(bfd_packet) => events.push_back((
                         1 - end,
                         Event::Hello(Hello {
-                            control,
+                            bfd_packet,
                             from: Endpoint::new(path_plan("any").remote, PORT),
                             sender: SenderId {
                                 cluster: 1,
                                 node: 1,
                                 incarnation: 1,
                             },
-                            fresh_start_age: None,
+                            active_without_sessions_for: None,
                             sent_us,
-                            observed_local: None,
+                            local_seen_by_peer: None,
                             capabilities: Capabilities::SUPPORTED,
                         }),
                     )),
@@ -175,7 +175,7 @@ fn path_preference(resiliency: Resiliency, is_best_effort: bool) -> PathPreferen
     let vectors = [("cheap", Some(1)), ("dear", Some(10)), ("banned", None)];
     PathPreference {
         peers: vec!["hub".into()],
-        vector_costs: vectors.map(|(name, cost)| (name.into(), cost)).into(),
+        path_label_costs: vectors.map(|(name, cost)| (name.into(), cost)).into(),
         sla: Some(Sla {
             max_latency: ms(250),
             max_jitter: ms(100),
@@ -193,7 +193,7 @@ fn path_state((status, loss): (Status, u16)) -> PathState {
             loss,
             ..MeasuredQuality::default()
         }),
-        ..PathState::unknown(&path_plan("any"), Instant::START)
+        ..PathState::initial(&path_plan("any"), Instant::START)
     }
 }
 
@@ -205,9 +205,9 @@ fn path_plan(vector: &str) -> PathPlan {
         local: [203, 0, 113, 1].into(),
         remote: [203, 0, 113, 2].into(),
         gateway: None,
-        vector: Some(vector.into()),
+        path_label: Some(vector.into()),
         responder_ports: 16_384..=65_535,
-        max_waypoints: 50_000,
+        max_sessions: 50_000,
         cost: 0,
         timers: PathTimers {
             desired_min_tx: ms(100),
@@ -221,7 +221,7 @@ fn path_plan(vector: &str) -> PathPlan {
         security: Arc::new(SecurityPolicy {
             name: "any".into(),
             keys: Vec::new(),
-            is_time_based: true,
+            signatures_expire: true,
             encrypts_attributes: true,
         }),
     }

@@ -134,7 +134,7 @@ fn session_stops_using_the_fabric_once_one_node_is_active_for_both_groups() {
     let ranks: Vec<_> = inside
         .take_changes()
         .iter()
-        .map(SessionChange::rank)
+        .map(SessionChange::epoch_and_version)
         .collect();
     assert_eq!(
         ranks,
@@ -219,7 +219,7 @@ fn upload_session_moves_to_its_ingress_node_without_packet_loss() {
         assert_eq!(bench.session_count(), 1);
     }
     assert_eq!(inside.receive(LAN, request_frame()), Ok(Outcome::Sent));
-    assert_eq!(inside.counters[0].sessions_moved_in.get(), 1);
+    assert_eq!(inside.counters[0].sessions_transferred_in.get(), 1);
 }
 
 #[test]

@@ -23,7 +23,7 @@ fn long_session_listing_is_paginated_and_complete() {
     }
     let (mut ids, mut pieces, mut next) = (HashSet::new(), 0, Some(0));
     while let Some(from) = next {
-        let (records, rest) = bench.shards[0].reader().list_chunk(from);
+        let (records, rest) = bench.shards[0].table_reader().list_chunk(from);
         assert!(records.len() <= 512);
         ids.extend(records.iter().map(|it| it.record.id));
         (pieces, next) = (pieces + 1, rest);
@@ -38,11 +38,13 @@ fn packets_are_counted_once_across_fast_and_slow_path() {
     for _ in 0..2 {
         send_request(&mut bench, 40_000);
     }
-    let (records, rest) = bench.shards[0].reader().list_chunk(0);
+    let (records, rest) = bench.shards[0].table_reader().list_chunk(0);
     assert_eq!((records.len(), rest), (1, None));
     let ids = [records[0].record.id, SessionId(0)];
     let forward = |bench: &TestBench| {
-        let volumes = bench.shards[0].reader().session_traffic(&ids, &bench.out);
+        let volumes = bench.shards[0]
+            .table_reader()
+            .session_traffic(&ids, &bench.out);
         assert_eq!(volumes.len(), 1, "the second ID is unknown");
         assert_eq!(volumes[0].1.reverse, TrafficCounts::default());
         (volumes[0].1.forward.packets, volumes[0].1.forward.bytes)
@@ -65,7 +67,7 @@ fn packets_are_counted_once_across_fast_and_slow_path() {
     assert_eq!(forward(&bench), (14, 14 * request));
 
     // An outdated entry is replaced, and its counters move to the session.
-    bench.out.offloaded[0].mac = types::MacAddr::ZERO;
+    bench.out.offloaded_flows[0].mac = types::MacAddr::ZERO;
     for _ in 0..4 {
         send_request(&mut bench, 40_000);
     }

@@ -17,7 +17,7 @@ fn from_client_v6() -> FrameBuilder {
 
 /// A builder for the gateway's ICMP errors to the client, with the Internetwork Control precedence of RFC 1812
 /// §4.3.2.5.
-fn gateway_error(src: &str, dst: &str, mac: MacAddr) -> FrameBuilder {
+fn gateway_icmp_error_builder(src: &str, dst: &str, mac: MacAddr) -> FrameBuilder {
     let mut build = FrameBuilder::new(mac, CLIENT_MAC, src, dst);
     build.tos = 0xc0;
     build.id = 0;
@@ -50,7 +50,7 @@ fn assert_icmp_error(sent: &[u8], src: &str, kind: u8, code: u8, word: [u8; 4], 
         576 - 24
     };
     body.truncate(limit);
-    let expected = gateway_error(src, dst, mac).icmp(kind, code, &body);
+    let expected = gateway_icmp_error_builder(src, dst, mac).icmp(kind, code, &body);
     assert_eq!(sent[..12], expected[..12], "addressed to the client");
     assert_eq!(icmp_message(sent), icmp_message(&expected));
     let addresses = if src.contains(':') { 22..54 } else { 26..34 };
@@ -297,7 +297,7 @@ fn gso_frame_is_forwarded_unsegmented_if_its_segments_fit_the_mtu() {
     let result = bench.receive_on_shard(0, LAN, large.clone(), fits);
     assert_eq!(result, Ok(Outcome::Sent));
     assert_eq!(bench.only_sent().1.len(), large.len());
-    assert_eq!(bench.out.offloads.last(), Some(&fits));
+    assert_eq!(bench.out.sent_frame_offloads.last(), Some(&fits));
 
     let result = bench.receive_on_shard(0, LAN, large, gso_with_segment_size(961));
     assert_eq!(result, Err(DropReason::TooBig));

@@ -13,7 +13,7 @@ use forwarding::{NextHops, Outcome, Plan, Routing};
 use session::policy::{
     AccessRule, Action, Condition, Firewall, FirewallRule, FlowMatch, InterfaceRules, MemberInput,
     NatRules, Policy, PolicyInput, RangeSet, Scope, ServiceInput, StaticMapping, TenantInput,
-    Transport, address_key, interface_key, protocol_keys, transport_key,
+    Transport, address_key, interface_key, protocol_key_range, transport_key,
 };
 use types::digest::splitmix64;
 use types::{Direction, Endpoint, FlowKey, Giid, Hop, NodeId, Protocol};
@@ -126,7 +126,7 @@ impl RandomGenerator {
             source_port: Condition::default(),
         };
         if self.one_in(6) {
-            conditions.transport = Condition::within(protocol_keys(Protocol::UDP).into());
+            conditions.transport = Condition::within(protocol_key_range(Protocol::UDP).into());
             conditions.source_port = Condition::within(singleton_set(SOURCE_PORTS[0].into()));
         }
         conditions

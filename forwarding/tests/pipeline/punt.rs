@@ -14,7 +14,7 @@ use crate::support::{
     from_server,
 };
 
-fn subscribe_to_local(bench: &TestBench, service: PuntService) -> Subscription {
+fn subscribe_local_service(bench: &TestBench, service: PuntService) -> Subscription {
     let subscription = bench.shared.punt.subscribe(service);
     subscription.set_filter(|candidate| candidate.is_local.into());
     subscription
@@ -39,7 +39,7 @@ fn send_from_local_service(
 #[test]
 fn punt_rate_limit_applies_separately_per_service_and_interface() {
     let mut bench = crate::routing::bench_with_bgp_and_ospf();
-    let _host = subscribe_to_local(&bench, PuntService::Host);
+    let _host = subscribe_local_service(&bench, PuntService::Host);
     let ntp = from_server().udp(123, 123, b"time");
     for (service, frame) in [
         (PuntService::Host, ntp.clone()),
@@ -67,7 +67,7 @@ fn punt_rate_limit_applies_separately_per_service_and_interface() {
 #[test]
 fn dhcp_broadcasts_are_punted_and_transit_renewals_are_forwarded() {
     let mut bench = TestBench::active();
-    let mut server = subscribe_to_local(&bench, PuntService::DhcpServer);
+    let mut server = subscribe_local_service(&bench, PuntService::DhcpServer);
     let discover = FrameBuilder::new(CLIENT_MAC, MacAddr::BROADCAST, "0.0.0.0", "255.255.255.255")
         .udp(68, 67, &[1; 300]);
     assert_eq!(bench.receive(LAN, discover.clone()), Ok(Outcome::Consumed));
@@ -83,7 +83,7 @@ fn dhcp_broadcasts_are_punted_and_transit_renewals_are_forwarded() {
 #[test]
 fn the_host_gets_fragments_and_icmp_errors_but_no_spoofed_or_denied_packets() {
     let mut bench = TestBench::active();
-    let mut host = subscribe_to_local(&bench, PuntService::Host);
+    let mut host = subscribe_local_service(&bench, PuntService::Host);
     let datagram = from_client(GATEWAY).udp_datagram(5_000, 53, &[0; 56]);
     let reply =
         FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, GATEWAY, CLIENT).udp(53, 5_000, b"answer");

@@ -53,7 +53,9 @@ fn send_request(bench: &mut TestBench, port: u16, dst: &str) -> Result<Outcome, 
 }
 
 /// The egress port, destination MAC address and source port of the single frame sent since the last call.
-fn sent_egress(bench: &mut TestBench) -> (forwarding::model::plan::PortIndex, MacAddr, u16) {
+fn sent_port_mac_and_source_port(
+    bench: &mut TestBench,
+) -> (forwarding::model::plan::PortIndex, MacAddr, u16) {
     let (port, sent) = bench.only_sent();
     let mac = MacAddr(sent[..6].try_into().unwrap());
     (port, mac, source_port(&sent))
@@ -88,7 +90,10 @@ fn existing_session_follows_a_route_change() {
         send_request(&mut bench, 40_000, DMZ_HOST),
         Ok(Outcome::Sent)
     );
-    assert_eq!(sent_egress(&mut bench), (DMZ, DMZ_ROUTER_MAC, 40_000));
+    assert_eq!(
+        sent_port_mac_and_source_port(&mut bench),
+        (DMZ, DMZ_ROUTER_MAC, 40_000)
+    );
     let [SessionChange::Put(record)] = &bench.take_changes()[..] else {
         panic!("the change is published");
     };
@@ -150,7 +155,7 @@ fn idle_sessions_are_revalidated_at_a_limited_rate() {
 fn session_is_removed_when_the_new_policy_denies_it() {
     let mut bench = bench_with_dmz_router();
     assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
-    let (_, _, external) = sent_egress(&mut bench);
+    let (_, _, external) = sent_port_mac_and_source_port(&mut bench);
     let closed = Plan {
         policy: Arc::default(),
         ..plan(NodeId(1), 1)
@@ -171,17 +176,17 @@ fn session_is_removed_when_the_new_policy_denies_it() {
 fn nat_session_keeps_its_egress_while_new_sessions_use_the_new_route() {
     let mut bench = bench_with_dmz_router();
     assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
-    let known = sent_egress(&mut bench);
+    let known = sent_port_mac_and_source_port(&mut bench);
     bench.reconfigure(plan_via_dmz());
     revalidate_all(&mut bench);
     assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
-    assert_eq!(sent_egress(&mut bench), known);
+    assert_eq!(sent_port_mac_and_source_port(&mut bench), known);
     let answer = from_server().udp(53, known.2, b"answer");
     assert_eq!(bench.receive(WAN, answer), Ok(Outcome::Sent));
     bench.take_sent();
 
     assert_eq!(send_request(&mut bench, 40_001, SERVER), Ok(Outcome::Sent));
-    let (port, mac, _) = sent_egress(&mut bench);
+    let (port, mac, _) = sent_port_mac_and_source_port(&mut bench);
     assert_eq!((port, mac), (DMZ, DMZ_ROUTER_MAC));
     assert_eq!(bench.counters[0].sessions_modified.get(), 0);
 }
@@ -282,7 +287,10 @@ fn packets_queued_for_a_failed_next_hop_take_a_newly_committed_route() {
             ip: DMZ_HOST.parse().unwrap(),
         };
         bench.shards[0].neighbor_failed(neighbor, &mut bench.out);
-        assert_eq!(sent_egress(&mut bench), (DMZ, DMZ_ROUTER_MAC, 40_000));
+        assert_eq!(
+            sent_port_mac_and_source_port(&mut bench),
+            (DMZ, DMZ_ROUTER_MAC, 40_000)
+        );
         assert_eq!(
             bench.counters[0].sessions_opened.get(),
             opened,
@@ -300,7 +308,7 @@ fn session_is_reopened_on_the_new_route_when_its_nat_address_is_removed() {
     next.interfaces[1].addresses[0].ip = "203.0.113.2".parse().unwrap();
     bench.reconfigure(next);
     assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
-    let (port, mac, _) = sent_egress(&mut bench);
+    let (port, mac, _) = sent_port_mac_and_source_port(&mut bench);
     assert_eq!((port, mac, bench.session_count()), (DMZ, DMZ_ROUTER_MAC, 1));
 }
 

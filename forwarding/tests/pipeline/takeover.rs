@@ -211,7 +211,7 @@ fn changes_refused_by_replication_are_retried_before_newer_ones() {
         Err(changes)
     });
     assert_eq!(refused.len(), 1);
-    assert!(bench.shards[0].is_dirty());
+    assert!(bench.shards[0].has_unpublished_changes());
     // The answer changes the session once more.
     let answer = from_server().udp(53, external, b"answer");
     assert_eq!(bench.receive(WAN, answer), Ok(Outcome::Sent));
@@ -222,5 +222,5 @@ fn changes_refused_by_replication_are_retried_before_newer_ones() {
         panic!("{changes:?}");
     };
     assert!(last.established);
-    assert!(!bench.shards[0].is_dirty());
+    assert!(!bench.shards[0].has_unpublished_changes());
 }

@@ -93,7 +93,7 @@ fn tcp_handshake_establishes_the_session() {
     let ack = client.tcp((40_000, 443), ACK, 2, 10, b"");
     assert_eq!(bench.receive(LAN, ack), Ok(Outcome::Sent));
 
-    let (records, _) = bench.shards[0].reader().list_chunk(0);
+    let (records, _) = bench.shards[0].table_reader().list_chunk(0);
     assert_eq!(records.len(), 1);
     assert_eq!(records[0].record.tcp, Some(TcpState::Established));
     assert!(records[0].record.established);
@@ -117,7 +117,7 @@ fn sessionless_connection_is_counted_once_and_only_after_sync_completes() {
             let segment = from_client(SERVER).tcp((*port, 443), ACK, 1, 1, b"");
             bench.receive(LAN, segment).unwrap_err();
         }
-        bench.counters[0].orphan_connections.get()
+        bench.counters[0].tcp_without_session.get()
     };
     assert_eq!(orphans(SessionSyncState::CatchingUp, &[40_000, 40_001]), 0);
     assert_eq!(

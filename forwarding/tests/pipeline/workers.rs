@@ -6,8 +6,8 @@ mod node;
 use forwarding::{Event, InterfaceRole, SessionTraffic};
 use session::Repair;
 use types::{
-    DIGEST_SHARDS, Digest, DropReason, Epoch, Giid, Instant, MacAddr, NodeId, SessionChange,
-    SessionId, SessionRecord, ShardSet,
+    DIGEST_SHARDS, DropReason, Epoch, Giid, Instant, MacAddr, NodeId, SessionChange, SessionId,
+    SessionRecord, SessionTableDigest, ShardSet,
 };
 
 use crate::support::frames::{FrameBuilder, arp_frame};
@@ -23,7 +23,7 @@ async fn sessions_are_forwarded_with_any_number_of_workers() {
     for workers in [1, 3] {
         let node = Node::start(NodeId(1), workers);
         node.install_test_neighbors().await;
-        node.gate.open(EPOCH);
+        node.epoch_fence.open(EPOCH);
         for client_port in 20_000..20_020 {
             forward_udp_exchange(&node, client_port).await;
         }
@@ -48,7 +48,7 @@ async fn sessions_are_forwarded_with_any_number_of_workers() {
 async fn replicated_session_is_forwarded_by_the_peer_after_a_takeover() {
     let mut first = Node::start(NodeId(1), 2);
     first.install_test_neighbors().await;
-    first.gate.open(EPOCH);
+    first.epoch_fence.open(EPOCH);
     let external = forward_udp_exchange(&first, 40_000).await;
     let records = first.wait_for_established(1).await;
     assert_eq!(records[0].source_nat().unwrap().port, external);
@@ -84,7 +84,7 @@ async fn replicated_session_is_forwarded_by_the_peer_after_a_takeover() {
     }
 
     let epoch = Epoch(0x202);
-    second.gate.open(epoch);
+    second.epoch_fence.open(epoch);
     let answer = from_server().udp(53, external, b"late answer");
     assert!(second.devices.wire("fake-wan").send(answer));
     let expected = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, SERVER, CLIENT).ttl(63);
@@ -104,7 +104,7 @@ async fn replicated_session_is_forwarded_by_the_peer_after_a_takeover() {
 #[tokio::test]
 async fn unknown_neighbor_is_resolved_by_arp_and_the_queued_packet_is_sent() {
     let node = Node::start(NodeId(1), 1);
-    node.gate.open(EPOCH);
+    node.epoch_fence.open(EPOCH);
     let request = from_client(SERVER).udp(40_000, 53, b"question");
     assert!(node.devices.wire("fake-lan").send(request));
     // The interface has no utility address, so the active node sends the ARP request from the virtual address.
@@ -134,7 +134,7 @@ async fn unknown_neighbor_is_resolved_by_arp_and_the_queued_packet_is_sent() {
 async fn new_plan_is_applied_without_losing_sessions() {
     let node = Node::start(NodeId(1), 2);
     node.install_test_neighbors().await;
-    node.gate.open(EPOCH);
+    node.epoch_fence.open(EPOCH);
     forward_udp_exchange(&node, 40_000).await;
 
     let mut without_dmz = plan(NodeId(1), 2);
@@ -188,7 +188,7 @@ async fn interface_follows_its_device_being_created_removed_and_recreated() {
     devices.set_ifindex("fake-wan", 0);
     let node = Node::start_on_devices(devices, NodeId(1), 2);
     node.install_test_neighbors().await;
-    node.gate.open(EPOCH);
+    node.epoch_fence.open(EPOCH);
     let missing = ["wan: there is no network device 'fake-wan'"];
     assert_eq!(out_of_service_reasons(&node), missing);
     assert!(
@@ -264,14 +264,14 @@ fn out_of_service_reasons(node: &Node) -> Vec<String> {
 async fn changing_the_number_of_session_processors_under_traffic_loses_no_session() {
     let mut node = Node::start(NodeId(1), 2);
     node.install_test_neighbors().await;
-    node.gate.open(EPOCH);
+    node.epoch_fence.open(EPOCH);
     let ports = 20_000..20_100;
     let mut external = Vec::new();
     for port in ports.clone() {
         external.push(forward_udp_exchange(&node, port).await);
     }
     let records = node.wait_for_established(100).await;
-    let committed: Digest = records.iter().collect();
+    let committed: SessionTableDigest = records.iter().collect();
     for workers in [5, 1, 3] {
         let handle = node.handle.clone();
         #[expect(
@@ -332,7 +332,7 @@ async fn status_reports_interfaces_drops_and_routes() {
         .unwrap();
     assert_eq!(standby.reason, types::DropReason::Standby);
 
-    node.gate.open(EPOCH);
+    node.epoch_fence.open(EPOCH);
     assert!(
         node.devices
             .wire("fake-lan")
@@ -361,12 +361,12 @@ async fn status_reports_interfaces_drops_and_routes() {
 async fn session_digest_listing_and_repair_cover_all_workers() {
     let mut first = Node::start(NodeId(1), 2);
     first.install_test_neighbors().await;
-    first.gate.open(EPOCH);
+    first.epoch_fence.open(EPOCH);
     for client_port in 20_000..20_008 {
         forward_udp_exchange(&first, client_port).await;
     }
     let records = first.wait_for_established(8).await;
-    let committed: Digest = records.iter().collect();
+    let committed: SessionTableDigest = records.iter().collect();
 
     let second = Node::start(NodeId(2), 3);
     let digest = async || {
@@ -383,7 +383,7 @@ async fn session_digest_listing_and_repair_cover_all_workers() {
     );
 
     // Repair one session that is no longer committed, one with an outdated version, and one that is missing.
-    let rank = SessionRecord::rank;
+    let rank = SessionRecord::epoch_and_version;
     let newer = SessionRecord {
         version: records[1].version + 1,
         ..records[1].clone()
@@ -396,19 +396,17 @@ async fn session_digest_listing_and_repair_cover_all_workers() {
     let removal = vec![missing];
     replication.install(removal, Instant::START).await.unwrap();
     let all: ShardSet = (0..DIGEST_SHARDS).collect();
-    let local_rank = replication.list_sessions(&all).await.unwrap();
-    assert_eq!(local_rank.len(), 7);
-    assert!(
-        local_rank
-            .iter()
-            .any(|local_rank| local_rank.rank == rank(&records[1]))
-    );
+    let listed = replication.list_sessions(&all).await.unwrap();
+    assert_eq!(listed.len(), 7);
+    let second_rank = rank(&records[1]);
+    assert!(listed.iter().any(|it| it.epoch_and_version == second_rank));
 
-    let repair = |record: &SessionRecord, local_rank, committed: Option<&SessionRecord>| Repair {
-        id: record.id,
-        local_rank,
-        committed: committed.cloned(),
-    };
+    let repair =
+        |record: &SessionRecord, local_version, committed: Option<&SessionRecord>| Repair {
+            id: record.id,
+            local_version,
+            committed: committed.cloned(),
+        };
     let repairs = vec![
         repair(&records[0], Some(rank(&records[0])), None),
         repair(&records[1], Some(rank(&records[1])), Some(&newer)),
@@ -418,7 +416,7 @@ async fn session_digest_listing_and_repair_cover_all_workers() {
     ];
     let counts = second.handle.replication().repair(repairs).await.unwrap();
     assert_eq!((counts.removed, counts.installed), (1, 2));
-    let expected: Digest = records[2..].iter().chain([&newer]).collect();
+    let expected: SessionTableDigest = records[2..].iter().chain([&newer]).collect();
     assert_eq!(digest().await, expected);
     first.stop().await;
     second.stop().await;

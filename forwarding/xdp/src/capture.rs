@@ -11,7 +11,7 @@ const RING_BYTES: usize = 4 << 20;
 const MAX_FILTER_LENGTH: usize = 512;
 const ANY_INTERFACE: u32 = u32::MAX;
 const SAMPLE_OUTBOUND: u32 = 1;
-const SAMPLE_TC: u32 = 2;
+const SAMPLE_FLAG_TC: u32 = 2;
 const SAMPLE_UNFILTERED: u32 = 4;
 
 /// The BPF `struct capture`: the snap length and interface, then the filter instructions.
@@ -26,11 +26,11 @@ pub struct Capture {
 
 /// A captured copy of a frame that the fast path has forwarded.
 #[derive(Debug)]
-pub struct Sample<'a> {
+pub struct CapturedFrame<'a> {
     /// The capture time, on the clock of [`crate::monotonic_ns`].
     pub time_ns: u64,
     /// The [`InterfaceSlot::slot`] of the interface on which the frame was captured.
-    pub slot: u16,
+    pub interface_slot: u16,
     /// Whether the frame was captured on egress, after rewriting.
     pub is_outbound: bool,
     /// Whether the TC program forwarded the frame, rather than XDP.
@@ -38,7 +38,7 @@ pub struct Sample<'a> {
     /// Whether the caller must still apply the capture filter, because it reads deeper than the BPF programs do.
     pub is_unfiltered: bool,
     /// The frame's length in bytes before truncation.
-    pub length: usize,
+    pub original_length: usize,
     /// The captured bytes, without a VLAN tag.
     pub frame: &'a [u8],
 }
@@ -91,13 +91,13 @@ impl Capture {
     }
 
     /// Passes the captured frames to `each`, at most one ring buffer's worth per call.
-    pub fn read(&mut self, mut each: impl FnMut(Sample<'_>)) {
+    pub fn read(&mut self, mut each: impl FnMut(CapturedFrame<'_>)) {
         let mut bytes = 0;
         while bytes < RING_BYTES
             && let Some(item) = self.samples.next()
         {
             bytes += item.len();
-            if let Some(sample) = Sample::parse(&item) {
+            if let Some(sample) = CapturedFrame::parse(&item) {
                 each(sample);
             }
         }
@@ -115,7 +115,7 @@ impl Drop for Capture {
     }
 }
 
-impl<'a> Sample<'a> {
+impl<'a> CapturedFrame<'a> {
     fn parse(bytes: &'a [u8]) -> Option<Self> {
         let (time, rest) = bytes.split_first_chunk::<8>()?;
         let (words, frame) = rest.split_at_checked(16)?;
@@ -123,11 +123,11 @@ impl<'a> Sample<'a> {
         let [length, captured, slot, flags] = words.map(u32::from_ne_bytes);
         Some(Self {
             time_ns: u64::from_ne_bytes(*time),
-            slot: slot.try_into().ok()?,
+            interface_slot: slot.try_into().ok()?,
             is_outbound: flags & SAMPLE_OUTBOUND != 0,
-            is_tc: flags & SAMPLE_TC != 0,
+            is_tc: flags & SAMPLE_FLAG_TC != 0,
             is_unfiltered: flags & SAMPLE_UNFILTERED != 0,
-            length: length as usize,
+            original_length: length as usize,
             frame: frame.get(..captured as usize)?,
         })
     }

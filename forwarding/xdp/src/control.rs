@@ -6,22 +6,22 @@ use std::os::fd::BorrowedFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use nix::time::{ClockId, clock_gettime};
-use types::{Epoch, GroupId, Instant, KernelFence, PerGroup};
+use types::{Epoch, GroupId, Instant, KernelEpochGate, PerGroup};
 
-use crate::layout::{CONTROL_WORDS, GATE_WORDS};
+use crate::layout::{CONTROL_BLOCK_U64_COUNT, EPOCH_FENCE_U64_COUNT};
 use crate::syscall::mmap_atomic_u64;
 
 /// The memory that the XDP program reads for every flow: each group's epoch fence, which enables forwarding, and the
 /// configuration generation, a counter that invalidates older flows. Clones share it.
 #[derive(Clone, Copy, Debug)]
-pub struct Control {
+pub struct SharedControlBlock {
     generation: &'static AtomicU64,
-    gates: PerGroup<&'static [AtomicU64; GATE_WORDS]>,
+    gates: PerGroup<&'static [AtomicU64; EPOCH_FENCE_U64_COUNT]>,
 }
 
-impl Control {
+impl SharedControlBlock {
     pub(crate) fn from_map(map: BorrowedFd<'_>) -> io::Result<Self> {
-        let words = mmap_atomic_u64(map, CONTROL_WORDS)?.split_first();
+        let words = mmap_atomic_u64(map, CONTROL_BLOCK_U64_COUNT)?.split_first();
         match words.map(|(generation, gates)| (generation, gates.as_chunks().0)) {
             Some((generation, [first, second, third, fourth])) => Ok(Self {
                 generation,
@@ -33,9 +33,9 @@ impl Control {
 
     /// Returns the shared-memory copy of `group`'s epoch fence, for its `EpochGate` to write. `now` is on the gate's
     /// clock. The program forwards nothing for the group until the fence is opened.
-    pub fn gate(&self, group: GroupId, now: Instant) -> io::Result<KernelFence> {
+    pub fn epoch_fence(&self, group: GroupId, now: Instant) -> io::Result<KernelEpochGate> {
         let [epoch, lease_until, draining, ..] = self.gates[group];
-        Ok(KernelFence {
+        Ok(KernelEpochGate {
             epoch,
             draining,
             lease_until,
@@ -49,14 +49,14 @@ impl Control {
         self.generation.store(generation.into(), Ordering::Release);
     }
 
-    /// The current configuration generation; see [`Control::set_generation`].
+    /// The current configuration generation; see [`SharedControlBlock::set_generation`].
     pub fn generation(&self) -> u16 {
         let generation = self.generation.load(Ordering::Acquire);
         u16::try_from(generation).unwrap_or_default()
     }
 
     /// How long ago the first packet was forwarded for `group` under `epoch`; `None` if none has been.
-    pub fn first_packet_age(&self, group: GroupId, epoch: Epoch) -> Option<Duration> {
+    pub fn time_since_first_packet(&self, group: GroupId, epoch: Epoch) -> Option<Duration> {
         let [.., first_epoch, first_at] = self.gates[group];
         if first_epoch.load(Ordering::Acquire) != epoch.0 {
             return None;

@@ -29,7 +29,7 @@ impl InterfaceSlot {
 
 /// A kernel hook at which the fast path runs.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-pub enum Mode {
+pub enum AttachMode {
     /// Native XDP, in the driver.
     Driver,
     /// Generic XDP, on an skb.
@@ -38,7 +38,7 @@ pub enum Mode {
     Tc,
 }
 
-impl Mode {
+impl AttachMode {
     /// The hook's name in status output.
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -15,7 +15,7 @@ pub struct Flow {
     /// The ingress interface.
     pub ingress: InterfaceSlot,
     /// The destination MAC address of arriving frames.
-    pub mac: MacAddr,
+    pub ingress_dst_mac: MacAddr,
     /// The flow key of arriving packets, before translation.
     pub ingress_key: FlowKey,
     /// The flow key after translation, with the same address family and protocol.
@@ -25,7 +25,7 @@ pub struct Flow {
     /// The configuration generation in which the flow is valid; see [`crate::Control::set_generation`].
     pub generation: u16,
     /// The redundancy groups whose epoch fences apply to the flow.
-    pub groups: FlowGroups,
+    pub redundancy_groups: FlowGroups,
 }
 
 /// The redundancy groups of a flow's interfaces and session.
@@ -34,7 +34,7 @@ pub struct FlowGroups {
     /// The group of the ingress interface. The flow is forwarded only while this group's epoch fence is open.
     pub ingress: GroupId,
     /// The group that owns the session. The flow is forwarded only while this group's epoch fence is open.
-    pub owner: GroupId,
+    pub session_owner: GroupId,
     /// The group of the egress interface. Unless this node is active for that group, frames are sent from the device's
     /// own MAC address.
     pub egress: GroupId,
@@ -42,13 +42,13 @@ pub struct FlowGroups {
 
 /// The traffic that the fast path has forwarded for one flow.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Usage {
+pub struct FlowUsage {
     /// The number of packets forwarded.
     pub packets: u64,
     /// The number of bytes forwarded, including IP headers.
     pub bytes: u64,
     /// The time since the last packet; `None` before the first. Accurate to about 1 ms plus one kernel tick.
-    pub idle: Option<Duration>,
+    pub idle_time: Option<Duration>,
 }
 
 /// The key and value of a flow, encoded for the IPv4 or the IPv6 map.
@@ -95,15 +95,16 @@ const fn encode_ports(key: &FlowKey) -> [[u8; 2]; 2] {
 
 impl Flow {
     /// Encodes the flow for its map; `None` if the translation would change the address family.
-    pub(crate) fn entry(&self) -> Option<EncodedFlow> {
-        let groups = self.groups;
-        let groups =
-            groups.ingress.ordinal() | groups.owner.ordinal() << 2 | groups.egress.ordinal() << 4;
+    pub(crate) fn encode(&self) -> Option<EncodedFlow> {
+        let groups = self.redundancy_groups;
+        let groups = groups.ingress.ordinal()
+            | groups.session_owner.ordinal() << 2
+            | groups.egress.ordinal() << 4;
         let head = FlowHeader {
             groups: groups.into(),
             next_hop: self.next_hop.0,
             generation: self.generation,
-            mac: self.mac.0,
+            mac: self.ingress_dst_mac.0,
             interface: self.ingress.slot,
             ports: encode_ports(&self.egress_key),
             ..FlowHeader::default()

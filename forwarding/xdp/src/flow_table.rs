@@ -42,7 +42,7 @@ struct InnerMaps {
 }
 
 impl InnerMaps {
-    fn newest_first(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+    fn map_fds_newest_first(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         let maps = [&self.current].into_iter().chain(&self.previous);
         maps.map(AsFd::as_fd)
     }
@@ -68,14 +68,14 @@ impl<K: PlainData, V: PlainData> FlowTable<K, V> {
 
     pub(crate) fn get(&self, key: &K) -> io::Result<Option<V>> {
         let maps = self.maps.read();
-        let mut maps = maps.newest_first();
+        let mut maps = maps.map_fds_newest_first();
         maps.find_map(|it| map_lookup(it, key).transpose())
             .transpose()
     }
 
     pub(crate) fn take(&self, key: &K) -> io::Result<Option<V>> {
         let maps = self.maps.read();
-        let mut maps = maps.newest_first();
+        let mut maps = maps.map_fds_newest_first();
         maps.try_fold(None, |newer, map| Ok(newer.or(map_take(map, key)?)))
     }
 
@@ -85,7 +85,7 @@ impl<K: PlainData, V: PlainData> FlowTable<K, V> {
     }
 
     pub(crate) fn delete(&self, keys: &[K]) {
-        for map in self.maps.read().newest_first() {
+        for map in self.maps.read().map_fds_newest_first() {
             let mut rest = keys;
             while !rest.is_empty() {
                 let (done, result) = map_delete_batch(map, rest);
@@ -97,13 +97,13 @@ impl<K: PlainData, V: PlainData> FlowTable<K, V> {
     }
 
     /// Runs `work` while all flows are in the current map; `None` if they are being moved.
-    pub(crate) fn unless_growing<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
+    pub(crate) fn run_unless_resizing<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
         let maps = self.maps.read();
         maps.previous.is_none().then(work)
     }
 
     /// Removes the flows that `keeps` rejects, and returns their number.
-    pub(crate) fn sweep(&self, keeps: impl Fn(&K, &V) -> bool) -> io::Result<usize> {
+    pub(crate) fn retain(&self, keeps: impl Fn(&K, &V) -> bool) -> io::Result<usize> {
         let (map, mut swept) = (self.maps.read().current.try_clone()?, 0);
         Self::scan(map.as_fd(), |keys, values| {
             let entries = keys.iter().zip(values);

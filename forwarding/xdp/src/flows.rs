@@ -9,26 +9,26 @@ use types::FlowKey;
 
 use crate::control::monotonic_ns;
 use crate::device::InterfaceSlot;
-use crate::flow::{EncodedFlow, EncodedKey, Flow, Usage};
+use crate::flow::{EncodedFlow, EncodedKey, Flow, FlowUsage};
 use crate::flow_table::FlowTable;
 use crate::layout::{
     EVICT_BATCH_SIZE, EvictRequest, Flow4, Flow6, FlowHeader, Key4, Key6, PlainData,
 };
-use crate::syscall::run_on_requests;
+use crate::syscall::run_program_on_requests;
 
 /// Pending map changes are written without waiting for a flush once there are this many.
 const WRITE_BATCH_SIZE: usize = 64;
 
 /// The minimum number of flows to evict with one run of `evict_program`, which is expensive before Linux
 /// 5.16. Fewer are evicted one by one.
-const MIN_BULK_EVICTION: usize = 16;
+const MIN_FLOWS_FOR_BULK_EVICTION: usize = 16;
 
 /// A failure to write flows to the BPF maps.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot offload {lost} flows to the kernel")]
+#[error("cannot offload {unwritten_flows} flows to the kernel")]
 pub struct FlowsError {
     /// The number of flows that were not written.
-    pub lost: usize,
+    pub unwritten_flows: usize,
     /// The error that the kernel returned for the map update.
     #[source]
     pub cause: io::Error,
@@ -73,7 +73,7 @@ impl Flows {
 
     /// Adds or replaces `flow`, so that the fast path forwards its packets.
     pub fn put(&mut self, flow: &Flow) {
-        match flow.entry() {
+        match flow.encode() {
             Some(EncodedFlow::V4(key, value)) => self.ipv4.put(key, value),
             Some(EncodedFlow::V6(key, value)) => self.ipv6.put(key, value),
             None => {}
@@ -82,7 +82,7 @@ impl Flows {
 
     /// Whether the BPF maps will contain exactly `flow` after the next [`Flows::flush`].
     pub fn contains(&self, flow: &Flow) -> bool {
-        match flow.entry() {
+        match flow.encode() {
             Some(EncodedFlow::V4(key, value)) => {
                 self.ipv4.latest_value(&key).map(Flow4::without_counters) == Some(value)
             }
@@ -104,25 +104,28 @@ impl Flows {
 
     /// Removes `flows` immediately, and returns the counters of each. The counters are zero for a flow that is absent
     /// or cannot be read.
-    pub fn take(&mut self, flows: &[(InterfaceSlot, FlowKey)]) -> Vec<Usage> {
+    pub fn take(&mut self, flows: &[(InterfaceSlot, FlowKey)]) -> Vec<FlowUsage> {
         let mut usages = Vec::with_capacity(flows.len());
         for batch in flows.chunks(EVICT_BATCH_SIZE) {
             let keys = batch.iter().map(|(slot, key)| EncodedKey::new(*slot, key));
-            let together = (batch.len() >= MIN_BULK_EVICTION).then(|| self.take_many(keys.clone()));
+            let together = (batch.len() >= MIN_FLOWS_FOR_BULK_EVICTION)
+                .then(|| self.remove_many_with_usage(keys.clone()));
             match together {
                 Some(Ok(taken)) => usages.extend(taken),
                 Some(Err(_)) | None => {
-                    usages.extend(keys.map(|key| self.take_one(key).unwrap_or_default()));
+                    usages.extend(
+                        keys.map(|key| self.remove_one_with_usage(key).unwrap_or_default()),
+                    );
                 }
             }
         }
         usages
     }
 
-    fn take_one(&mut self, key: Option<EncodedKey>) -> io::Result<Usage> {
+    fn remove_one_with_usage(&mut self, key: Option<EncodedKey>) -> io::Result<FlowUsage> {
         let head = match key {
-            Some(EncodedKey::V4(key)) => self.ipv4.take(&key)?.map(|flow| flow.head),
-            Some(EncodedKey::V6(key)) => self.ipv6.take(&key)?.map(|flow| flow.head),
+            Some(EncodedKey::V4(key)) => self.ipv4.take(&key)?.map(|flow| flow.header),
+            Some(EncodedKey::V6(key)) => self.ipv6.take(&key)?.map(|flow| flow.header),
             None => None,
         };
         let it = head.unwrap_or_default();
@@ -130,10 +133,10 @@ impl Flows {
         Ok(decode_usage((it.packets, it.bytes, it.last_seen), now))
     }
 
-    fn take_many(
+    fn remove_many_with_usage(
         &mut self,
         keys: impl Iterator<Item = Option<EncodedKey>>,
-    ) -> io::Result<Vec<Usage>> {
+    ) -> io::Result<Vec<FlowUsage>> {
         let request = |key| match key {
             Some(EncodedKey::V4(key)) => EvictRequest::from(key),
             Some(EncodedKey::V6(key)) => EvictRequest::from(key),
@@ -144,9 +147,9 @@ impl Flows {
         self.ipv4.write_pending();
         self.ipv6.write_pending();
         // The program searches only the current maps.
-        let run = || run_on_requests(self.evict_program.as_fd(), &mut requests);
+        let run = || run_program_on_requests(self.evict_program.as_fd(), &mut requests);
         let (ipv4, ipv6) = (&self.ipv4.table, &self.ipv6.table);
-        let ran = ipv4.unless_growing(|| ipv6.unless_growing(run));
+        let ran = ipv4.run_unless_resizing(|| ipv6.run_unless_resizing(run));
         ran.flatten().ok_or(io::ErrorKind::ResourceBusy)??;
         let now = monotonic_ns()?;
         let usage = |it: &EvictRequest| decode_usage((it.packets, it.bytes, it.last_seen), now);
@@ -154,10 +157,10 @@ impl Flows {
     }
 
     /// The counters of a flow; `None` if the flow is not in the map.
-    pub fn usage(&self, ingress: InterfaceSlot, key: &FlowKey) -> io::Result<Option<Usage>> {
+    pub fn usage(&self, ingress: InterfaceSlot, key: &FlowKey) -> io::Result<Option<FlowUsage>> {
         let head = match EncodedKey::new(ingress, key) {
-            Some(EncodedKey::V4(key)) => self.ipv4.table.get(&key)?.map(|flow| flow.head),
-            Some(EncodedKey::V6(key)) => self.ipv6.table.get(&key)?.map(|flow| flow.head),
+            Some(EncodedKey::V4(key)) => self.ipv4.table.get(&key)?.map(|flow| flow.header),
+            Some(EncodedKey::V6(key)) => self.ipv6.table.get(&key)?.map(|flow| flow.header),
             None => None,
         };
         let now = monotonic_ns()?;
@@ -173,8 +176,8 @@ impl Flows {
             head.generation == generation || is_counted
         };
         let (ipv4, ipv6) = (&self.ipv4.table, &self.ipv6.table);
-        let swept = ipv4.sweep(|key, flow| keeps(&flow.head, key.ifindex))?;
-        Ok(swept + ipv6.sweep(|key, flow| keeps(&flow.head, key.ifindex))?)
+        let swept = ipv4.retain(|key, flow| keeps(&flow.header, key.ifindex))?;
+        Ok(swept + ipv6.retain(|key, flow| keeps(&flow.header, key.ifindex))?)
     }
 
     /// Whether there are changes or errors pending for [`Flows::flush`].
@@ -191,7 +194,7 @@ impl Flows {
 }
 
 /// Converts a flow's raw counters. `now` is the monotonic time in nanoseconds.
-fn decode_usage((packets, bytes, seen): (u64, u64, u32), now: u64) -> Usage {
+fn decode_usage((packets, bytes, seen): (u64, u64, u32), now: u64) -> FlowUsage {
     // Truncate `now` to the width of `seen`, so that the difference is correct across a wraparound.
     let now = u32::try_from(now >> 20 & u64::from(u32::MAX)).unwrap_or_default();
     let age = match now.wrapping_sub(seen) {
@@ -199,10 +202,10 @@ fn decode_usage((packets, bytes, seen): (u64, u64, u32), now: u64) -> Usage {
         ahead if ahead > u32::MAX / 2 => 0,
         age => age,
     };
-    Usage {
+    FlowUsage {
         packets,
         bytes,
-        idle: (packets > 0).then(|| Duration::from_nanos(u64::from(age) << 20)),
+        idle_time: (packets > 0).then(|| Duration::from_nanos(u64::from(age) << 20)),
     }
 }
 
@@ -280,9 +283,15 @@ impl<K: PlainData + PartialEq, V: PlainData> FlowMap<K, V> {
         if !keys.is_empty() {
             let (done, result) = self.table.update(keys, values);
             if let Err(cause) = result {
-                let before = self.write_error.take().map_or(0, |error| error.lost);
-                let lost = before + keys.len().saturating_sub(done);
-                self.write_error = Some(FlowsError { lost, cause });
+                let before = self
+                    .write_error
+                    .take()
+                    .map_or(0, |error| error.unwritten_flows);
+                let unwritten_flows = before + keys.len().saturating_sub(done);
+                self.write_error = Some(FlowsError {
+                    unwritten_flows,
+                    cause,
+                });
             }
         }
         if !self.pending_removals.is_empty() {

@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use aya::maps::{Array, HashMap, IterableMap, MapData, PerCpuArray, PerCpuValues};
 use types::VlanId;
 
-use crate::device::{InterfaceSlot, Mode};
+use crate::device::{AttachMode, InterfaceSlot};
 use crate::error::LoadError;
 use crate::layout::{HOOK_GENERIC, HOOK_NATIVE, HOOK_TC, MAX_INTERFACES, MAX_TC_MISSED_FRAMES};
 use crate::syscall::mmap_atomic_u32;
 
 /// An interface's counters of traffic that the fast path has forwarded. A GSO frame counts as one packet.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Traffic {
+pub struct InterfaceTraffic {
     /// Packets that arrived on the interface.
     pub rx_packets: u64,
     /// The bytes received, including an untagged Ethernet header.
@@ -69,12 +69,16 @@ impl Interfaces {
         self.free_slots.push_back(interface.slot);
     }
 
-    /// Selects the hooks that forward frames from `interface`, and ends a [stall](Self::is_stalled).
-    pub fn enable_hooks(&self, interface: InterfaceSlot, modes: impl IntoIterator<Item = Mode>) {
+    /// Selects the hooks that forward frames from `interface`, and ends a [stall](Self::has_tc_program_stopped).
+    pub fn enable_hooks(
+        &self,
+        interface: InterfaceSlot,
+        modes: impl IntoIterator<Item = AttachMode>,
+    ) {
         let bits = modes.into_iter().map(|mode| match mode {
-            Mode::Driver => HOOK_NATIVE,
-            Mode::Generic => HOOK_GENERIC,
-            Mode::Tc => HOOK_TC,
+            AttachMode::Driver => HOOK_NATIVE,
+            AttachMode::Generic => HOOK_GENERIC,
+            AttachMode::Tc => HOOK_TC,
         });
         if let Some([hooks, missed]) = self.states.get(usize::from(interface.slot)) {
             hooks.store(bits.fold(0, |all, bit| all | bit), Ordering::Relaxed);
@@ -83,13 +87,17 @@ impl Interfaces {
     }
 
     /// Whether the socket filter has stopped leaving frames to the TC program, because that no longer runs.
-    pub fn is_stalled(&self, interface: InterfaceSlot) -> bool {
+    pub fn has_tc_program_stopped(&self, interface: InterfaceSlot) -> bool {
         let state = self.states.get(usize::from(interface.slot));
         state.is_some_and(|[_, missed]| missed.load(Ordering::Relaxed) >= MAX_TC_MISSED_FRAMES)
     }
 
     /// Sets whether the socket filter admits tagged frames of a device.
-    pub fn set_trunk(&mut self, ifindex: u32, is_trunk: bool) -> Result<(), LoadError> {
+    pub fn set_accepts_tagged_frames(
+        &mut self,
+        ifindex: u32,
+        is_trunk: bool,
+    ) -> Result<(), LoadError> {
         match (is_trunk, self.trunks.get(&ifindex, 0).is_ok()) {
             (true, false) => Ok(self.trunks.insert(ifindex, 1, 0)?),
             (false, true) => Ok(self.trunks.remove(&ifindex)?),
@@ -98,8 +106,8 @@ impl Interfaces {
     }
 
     /// The counters of an interface, summed over all CPUs.
-    pub fn traffic(&self, interface: InterfaceSlot) -> Result<Traffic, LoadError> {
-        let mut sum = Traffic::default();
+    pub fn traffic(&self, interface: InterfaceSlot) -> Result<InterfaceTraffic, LoadError> {
+        let mut sum = InterfaceTraffic::default();
         let per_cpu = self.traffic.get(&interface.slot.into(), 0)?;
         for [rx_packets, rx_bytes, tx_packets, tx_bytes] in per_cpu.iter() {
             sum.rx_packets += rx_packets;

@@ -8,11 +8,11 @@ pub(crate) const MAX_NEXT_HOPS: u16 = 16384;
 pub(crate) const EVICT_BATCH_SIZE: usize = 48;
 
 /// The size of the BPF `struct next_hop` in 32-bit words.
-pub(crate) const NEXT_HOP_WORDS: usize = 10;
+pub(crate) const NEXT_HOP_U32_COUNT: usize = 10;
 /// The size of the BPF `struct gate`, an epoch fence, in 64-bit words.
-pub(crate) const GATE_WORDS: usize = 5;
+pub(crate) const EPOCH_FENCE_U64_COUNT: usize = 5;
 /// The size of the BPF `struct control` in 64-bit words.
-pub(crate) const CONTROL_WORDS: usize = 1 + types::MAX_GROUPS * GATE_WORDS;
+pub(crate) const CONTROL_BLOCK_U64_COUNT: usize = 1 + types::MAX_GROUPS * EPOCH_FENCE_U64_COUNT;
 
 pub(crate) const HOOK_NATIVE: u32 = 1;
 pub(crate) const HOOK_GENERIC: u32 = 2;
@@ -35,7 +35,7 @@ pub(crate) struct RawKey<A> {
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[repr(C)]
 pub(crate) struct RawFlow<A> {
-    pub(crate) head: FlowHeader,
+    pub(crate) header: FlowHeader,
     pub(crate) addresses: [A; 2],
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct FlowHeader {
     pub(crate) packets: u64,
     pub(crate) bytes: u64,
     pub(crate) last_seen: u32,
-    pub(crate) check: u16,
+    pub(crate) entry_digest: u16,
     pub(crate) groups: u16,
     pub(crate) next_hop: u16,
     pub(crate) generation: u16,
@@ -66,17 +66,23 @@ where
     RawKey<A>: PlainData,
 {
     /// Builds the map value for `key`, and computes its `check` digest. `head.check` must be 0.
-    pub(crate) fn new(key: &RawKey<A>, head: FlowHeader, addresses: [A; 2]) -> Self {
-        let mut flow = Self { head, addresses };
-        let decision = flow.bytes().get(std::mem::offset_of!(FlowHeader, check)..);
+    pub(crate) fn new(key: &RawKey<A>, header: FlowHeader, addresses: [A; 2]) -> Self {
+        let mut flow = Self { header, addresses };
+        let decision = flow
+            .bytes()
+            .get(std::mem::offset_of!(FlowHeader, entry_digest)..);
         let sum = digest(digest(0, key.bytes()), decision.unwrap_or_default());
-        flow.head.check = (sum >> 16) as u16;
+        flow.header.entry_digest = (sum >> 16) as u16;
         flow
     }
 
     /// The value with its counters zeroed, as user space wrote it.
     pub(crate) const fn without_counters(mut self) -> Self {
-        (self.head.packets, self.head.bytes, self.head.last_seen) = (0, 0, 0);
+        (
+            self.header.packets,
+            self.header.bytes,
+            self.header.last_seen,
+        ) = (0, 0, 0);
         self
     }
 }
@@ -99,7 +105,7 @@ pub(crate) struct RawNextHop {
     pub(crate) interface: u16,
     pub(crate) vlan: u16,
     pub(crate) xdp_cpus: u16,
-    pub(crate) to_peer: u16,
+    pub(crate) is_to_svr_peer: u16,
 }
 
 /// A request to evict one flow, in which the program returns the flow's counters; mirrors `struct recall`.
@@ -129,7 +135,7 @@ where
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[repr(C)]
 pub(crate) struct XskRedirect {
-    pub(crate) first_socket: u32,
+    pub(crate) first_socket_index: u32,
     pub(crate) macs: [[u8; 6]; 3],
     pub(crate) unused: u16,
 }

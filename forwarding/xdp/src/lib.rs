@@ -7,7 +7,7 @@
 //!          redirect  Receiver    packet socket            redirect
 //! ```
 //!
-//! Both levels read the same maps: [`Flows`], [`NextHops`] and [`Control`]. [`Program`] loads and
+//! Both levels read the same maps: [`Flows`], [`NextHops`] and [`SharedControlBlock`]. [`Program`] loads and
 //! attaches them. Forwarding stops when this process exits for any reason.
 //!
 //! The programs make no policy or routing decisions. They pass unmatched frames on unchanged, so
@@ -29,14 +29,14 @@ mod receiver;
 mod syscall;
 mod tc;
 
-pub use capture::{Capture, Sample};
-pub use control::{Control, monotonic_ns};
-pub use device::{InterfaceSlot, Mode};
+pub use capture::{Capture, CapturedFrame};
+pub use control::{SharedControlBlock, monotonic_ns};
+pub use device::{AttachMode, InterfaceSlot};
 pub use error::LoadError;
 pub use features::{XdpFeatures, has_shaper, xdp_features};
-pub use flow::{Flow, FlowGroups, Usage};
+pub use flow::{Flow, FlowGroups, FlowUsage};
 pub use flows::{Flows, FlowsError};
-pub use interfaces::{Interfaces, Traffic};
+pub use interfaces::{InterfaceTraffic, Interfaces};
 pub use next_hops::{NextHop, NextHopSlot, NextHops};
 pub use program::Program;
 pub use receiver::Receiver;

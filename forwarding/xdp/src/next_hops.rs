@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use types::MacAddr;
 
 use crate::device::InterfaceSlot;
-use crate::layout::{MAX_NEXT_HOPS, NEXT_HOP_WORDS as WORDS, PlainData, RawNextHop, digest};
+use crate::layout::{MAX_NEXT_HOPS, NEXT_HOP_U32_COUNT as WORDS, PlainData, RawNextHop, digest};
 use crate::syscall::mmap_atomic_u32;
 
 const USED_FLAG_WORD: usize = WORDS - 1;
@@ -87,6 +87,6 @@ fn encode_next_hop(next_hop: NextHop) -> RawNextHop {
         interface: next_hop.egress.slot,
         vlan: next_hop.egress.vlan.0,
         xdp_cpus: next_hop.xdp_cpus,
-        to_peer: next_hop.to_peer.into(),
+        is_to_svr_peer: next_hop.to_peer.into(),
     }
 }

@@ -11,12 +11,14 @@ use aya::{Ebpf, EbpfLoader, VerifierLogLevel, include_bytes_aligned};
 use types::{MacAddr, VlanId};
 
 use crate::capture::Capture;
-use crate::control::Control;
-use crate::device::{InterfaceSlot, Mode};
+use crate::control::SharedControlBlock;
+use crate::device::{AttachMode, InterfaceSlot};
 use crate::error::LoadError;
 use crate::flows::Flows;
 use crate::interfaces::Interfaces;
-use crate::layout::{CONTROL_WORDS, MAX_XSK_DEVICES, MAX_XSK_QUEUES, NEXT_HOP_WORDS, XskRedirect};
+use crate::layout::{
+    CONTROL_BLOCK_U64_COUNT, MAX_XSK_DEVICES, MAX_XSK_QUEUES, NEXT_HOP_U32_COUNT, XskRedirect,
+};
 use crate::next_hops::NextHops;
 use crate::receiver::Receiver;
 use crate::syscall::test_run;
@@ -43,8 +45,8 @@ pub struct Program {
 
 impl Program {
     /// Loads the programs, with an initial capacity of `flows` flows per address family. They forward nothing until
-    /// they are attached and a [`Control::gate`] opens.
-    pub fn load(flows: u32) -> Result<(Self, Control, NextHops), LoadError> {
+    /// they are attached and a [`SharedControlBlock::epoch_fence`] opens.
+    pub fn load(flows: u32) -> Result<(Self, SharedControlBlock, NextHops), LoadError> {
         let mut loader = EbpfLoader::new();
         // The default level traces every instruction, which makes a rejection very slow.
         loader.verifier_log_level(VerifierLogLevel::STATS);
@@ -53,9 +55,10 @@ impl Program {
         find_program::<Xdp>(&mut ebpf, EVICT_PROGRAM)?.load()?;
         find_program::<SocketFilter>(&mut ebpf, FILTER_PROGRAM)?.load()?;
         find_program::<SchedClassifier>(&mut ebpf, tc::TC_PROGRAM_NAME)?.load()?;
-        let control: Array<_, [u64; CONTROL_WORDS]> = take_map(&mut ebpf, "control")?;
-        let next_hops: Array<_, [u32; NEXT_HOP_WORDS]> = take_map(&mut ebpf, "next_hops")?;
-        let control = Control::from_map(control.map().fd().as_fd()).map_err(LoadError::Mmap)?;
+        let control: Array<_, [u64; CONTROL_BLOCK_U64_COUNT]> = take_map(&mut ebpf, "control")?;
+        let next_hops: Array<_, [u32; NEXT_HOP_U32_COUNT]> = take_map(&mut ebpf, "next_hops")?;
+        let control =
+            SharedControlBlock::from_map(control.map().fd().as_fd()).map_err(LoadError::Mmap)?;
         let next_hops =
             NextHops::from_map(next_hops.map().fd().as_fd()).map_err(LoadError::Mmap)?;
         let own = |fd: BorrowedFd<'_>| fd.try_clone_to_owned().map_err(LoadError::Mmap);
@@ -94,19 +97,19 @@ impl Program {
     }
 
     /// Attaches one hook to a device, and adds an untagged interface that uses it.
-    pub fn attach(&mut self, ifindex: u32, mode: Mode) -> Result<InterfaceSlot, LoadError> {
+    pub fn attach(&mut self, ifindex: u32, mode: AttachMode) -> Result<InterfaceSlot, LoadError> {
         self.attach_hook(ifindex, mode)?;
         let slot = self.interfaces.add(ifindex, VlanId::UNTAGGED)?;
         self.interfaces.enable_hooks(slot, [mode]);
         Ok(slot)
     }
 
-    /// Attaches one hook to a device. [`Mode::Tc`] replaces an earlier attachment, and also needs [`Program::attach_socket_filter`].
-    pub fn attach_hook(&mut self, ifindex: u32, mode: Mode) -> Result<(), LoadError> {
+    /// Attaches one hook to a device. [`AttachMode::Tc`] replaces an earlier attachment, and also needs [`Program::attach_socket_filter`].
+    pub fn attach_hook(&mut self, ifindex: u32, mode: AttachMode) -> Result<(), LoadError> {
         let mode = match mode {
-            Mode::Driver => XdpMode::Driver,
-            Mode::Generic => XdpMode::Skb,
-            Mode::Tc => {
+            AttachMode::Driver => XdpMode::Driver,
+            AttachMode::Generic => XdpMode::Skb,
+            AttachMode::Tc => {
                 self.detach_tc(ifindex)?;
                 let link = tc::attach(find_program(&mut self.ebpf, tc::TC_PROGRAM_NAME)?, ifindex)?;
                 self.tc_links.insert(ifindex, link);
@@ -150,7 +153,7 @@ impl Program {
         macs: [MacAddr; 3],
     ) -> Result<(), LoadError> {
         let row = XskRedirect {
-            first_socket: self.first_socket_index(slot.ifindex)?,
+            first_socket_index: self.first_socket_index(slot.ifindex)?,
             macs: macs.map(|mac| mac.0),
             unused: 0,
         };
@@ -181,7 +184,7 @@ impl Program {
         if let Some(link) = self.xdp_links.remove(&ifindex) {
             find_program::<Xdp>(&mut self.ebpf, FAST_PATH_PROGRAM)?.detach(link)?;
         }
-        self.interfaces.set_trunk(ifindex, false)
+        self.interfaces.set_accepts_tagged_frames(ifindex, false)
     }
 
     fn detach_tc(&mut self, ifindex: u32) -> Result<(), LoadError> {

@@ -28,30 +28,30 @@ use crate::control::monotonic_ns;
 /// The size in bytes of a UMEM chunk. The kernel reserves the first 256 as XDP headroom.
 const CHUNK_SIZE: usize = 2_048;
 /// The size of the completion ring. Nothing is transmitted, but the kernel requires the ring.
-const COMPLETION_SIZE: u32 = 1;
+const COMPLETION_RING_SIZE: u32 = 1;
 
-/// Selects a ring's producer index in [`Ring::counter`]; `CONSUMER` selects the consumer index.
+/// Selects a ring's producer index in [`Ring::shared_index`]; `CONSUMER` selects the consumer index.
 const PRODUCER: usize = 0;
 const CONSUMER: usize = 1;
 
 /// A memory mapping shared with the kernel, which is unmapped on drop.
 #[derive(Debug)]
-struct Mapping {
+struct MemoryMapping {
     start: NonNull<libc::c_void>,
     length: NonZeroUsize,
 }
 
 // SAFETY: the mapping is not tied to a thread, and each access documents its own synchronization.
-unsafe impl Send for Mapping {}
+unsafe impl Send for MemoryMapping {}
 
-impl Drop for Mapping {
+impl Drop for MemoryMapping {
     fn drop(&mut self) {
         // SAFETY: every reference into the mapping borrows its owner, so none is left.
         let _unmapped = unsafe { munmap(self.start, self.length.get()) };
     }
 }
 
-impl Mapping {
+impl MemoryMapping {
     fn anonymous(bytes: usize) -> io::Result<Self> {
         let length = NonZeroUsize::new(bytes).ok_or(io::ErrorKind::InvalidInput)?;
         let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
@@ -80,7 +80,7 @@ impl Mapping {
 /// A single-producer, single-consumer ring of `T`, shared between this process and the kernel.
 #[derive(Debug)]
 struct Ring<T> {
-    mapping: Mapping,
+    mapping: MemoryMapping,
     /// The offsets of the producer index, the consumer index and the first element in the mapping.
     offsets: [usize; 3],
     size: u32,
@@ -99,19 +99,19 @@ impl<T: Copy> Ring<T> {
         let (producer, consumer) = (to_usize(offset.producer)?, to_usize(offset.consumer)?);
         let elements = usize::try_from(size).map_err(io::Error::other)? * size_of::<T>();
         let ring = Self {
-            mapping: Mapping::map_ring(socket, first + elements, at)?,
+            mapping: MemoryMapping::map_ring(socket, first + elements, at)?,
             offsets: [producer, consumer, first],
             size,
             element: std::marker::PhantomData,
         };
-        if ring.counter(PRODUCER).is_none() || ring.counter(CONSUMER).is_none() {
+        if ring.shared_index(PRODUCER).is_none() || ring.shared_index(CONSUMER).is_none() {
             return Err(io::ErrorKind::InvalidData.into());
         }
         Ok(ring)
     }
 
     /// The ring's [`PRODUCER`] or [`CONSUMER`] index, as selected by `which`.
-    fn counter(&self, which: usize) -> Option<&AtomicU32> {
+    fn shared_index(&self, which: usize) -> Option<&AtomicU32> {
         let offset = *self.offsets.get(which)?;
         let pointer = self.mapping.pointer_at(offset, size_of::<AtomicU32>())?;
         let counter = pointer.cast();
@@ -124,7 +124,7 @@ impl<T: Copy> Ring<T> {
     }
 
     fn load_index(&self, which: usize) -> u32 {
-        self.counter(which)
+        self.shared_index(which)
             .map_or(0, |counter| counter.load(Ordering::Acquire))
     }
 
@@ -154,7 +154,7 @@ impl<T: Copy> Ring<T> {
 
     /// Advances the producer index to publish written elements, or the consumer index to release read ones.
     fn store_index(&mut self, which: usize, index: u32) {
-        if let Some(counter) = self.counter(which) {
+        if let Some(counter) = self.shared_index(which) {
             counter.store(index, Ordering::Release);
         }
     }
@@ -169,8 +169,8 @@ pub struct Receiver {
     /// The `AF_XDP` socket. Declared after the rings and before `memory`, for drop order: closing it makes the kernel
     /// release the UMEM.
     socket: OwnedFd,
-    memory: Mapping,
-    /// The number of dropped frames that `take_missed` has already reported.
+    memory: MemoryMapping,
+    /// The number of dropped frames that `take_kernel_drop_count` has already reported.
     reported_drops: u64,
 }
 
@@ -186,7 +186,7 @@ impl Receiver {
         // The kernel publishes a frame before it releases its fill ring entry, so that ring needs spare entries.
         let fill_ring_size = frames.saturating_mul(2);
         let chunks = usize::try_from(frames).map_err(io::Error::other)?;
-        let memory = Mapping::anonymous(chunks * CHUNK_SIZE)?;
+        let memory = MemoryMapping::anonymous(chunks * CHUNK_SIZE)?;
         let description = libc::xdp_umem_reg_v1 {
             addr: memory.start.as_ptr() as u64,
             len: memory.length.get() as u64,
@@ -195,7 +195,11 @@ impl Receiver {
         };
         set_option(&socket, libc::XDP_UMEM_REG, &description)?;
         set_option(&socket, libc::XDP_UMEM_FILL_RING, &fill_ring_size)?;
-        set_option(&socket, libc::XDP_UMEM_COMPLETION_RING, &COMPLETION_SIZE)?;
+        set_option(
+            &socket,
+            libc::XDP_UMEM_COMPLETION_RING,
+            &COMPLETION_RING_SIZE,
+        )?;
         set_option(&socket, libc::XDP_RX_RING, &frames)?;
         let offsets = read_mmap_offsets(&socket)?;
         let fill = libc::off_t::try_from(libc::XDP_UMEM_PGOFF_FILL_RING);
@@ -271,7 +275,7 @@ impl Receiver {
     }
 
     /// The number of frames that the kernel dropped since the last call, because the socket's queue was full.
-    pub fn take_missed(&mut self) -> u64 {
+    pub fn take_kernel_drop_count(&mut self) -> u64 {
         let mut statistics = libc::xdp_statistics {
             rx_dropped: 0,
             rx_invalid_descs: 0,

@@ -125,7 +125,7 @@ pub(crate) fn map_lookup<K: PlainData, V: PlainData>(
     map: BorrowedFd<'_>,
     key: &K,
 ) -> io::Result<Option<V>> {
-    element_command(BPF_MAP_LOOKUP_ELEM, map, key)
+    run_lookup_command(BPF_MAP_LOOKUP_ELEM, map, key)
 }
 
 /// Atomically removes one entry and returns its value; `None` if there is none.
@@ -133,7 +133,7 @@ pub(crate) fn map_take<K: PlainData, V: PlainData>(
     map: BorrowedFd<'_>,
     key: &K,
 ) -> io::Result<Option<V>> {
-    match element_command(BPF_MAP_LOOKUP_AND_DELETE_ELEM, map, key) {
+    match run_lookup_command(BPF_MAP_LOOKUP_AND_DELETE_ELEM, map, key) {
         // Linux before 5.14 has no atomic lookup and delete, so packets counted between the two calls are lost.
         Err(_) => {
             let value = map_lookup(map, key);
@@ -146,7 +146,7 @@ pub(crate) fn map_take<K: PlainData, V: PlainData>(
 }
 
 /// Runs a lookup `command` on one entry and returns its value; `None` if there is no such entry.
-fn element_command<K: PlainData, V: PlainData>(
+fn run_lookup_command<K: PlainData, V: PlainData>(
     command: libc::c_long,
     map: BorrowedFd<'_>,
     key: &K,
@@ -210,17 +210,17 @@ fn batch_command<K: PlainData, V: PlainData>(
 
 /// The position at which a batched map lookup continues.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Cursor(u32);
+pub(crate) struct BatchLookupCursor(u32);
 
 /// Fills `keys` and `values` with map entries, starting at `from` or at the beginning. Returns the number read, and the
 /// next cursor unless the end was reached. Entries that change concurrently may be missed or seen twice.
 pub(crate) fn map_lookup_batch<K: PlainData, V: PlainData>(
     map: BorrowedFd<'_>,
-    from: Option<Cursor>,
+    from: Option<BatchLookupCursor>,
     keys: &mut [K],
     values: &mut [V],
-) -> io::Result<(usize, Option<Cursor>)> {
-    let mut next = Cursor::default();
+) -> io::Result<(usize, Option<BatchLookupCursor>)> {
+    let mut next = BatchLookupCursor::default();
     let mut attr = BatchAttr {
         in_batch: from.as_ref().map_or(0, |cursor| address_of(&cursor.0)),
         out_batch: std::ptr::from_mut(&mut next.0) as u64,
@@ -313,7 +313,7 @@ pub(crate) fn test_run(
 }
 
 /// Runs a BPF program with `requests` as its packet data, which the program modifies in place.
-pub(crate) fn run_on_requests<T: PlainData>(
+pub(crate) fn run_program_on_requests<T: PlainData>(
     program: BorrowedFd<'_>,
     requests: &mut [T],
 ) -> io::Result<()> {

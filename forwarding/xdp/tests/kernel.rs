@@ -29,7 +29,7 @@ use naive::{PacketSpec, any_spec, spec_and_endpoints};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use rig::{
-    CONFIG_GENERATION, DEVICE_MAC, FastPathBench, PROCESS_AGE, TEST_EPOCH, VIRTUAL_MAC,
+    CONFIG_GENERATION, DEVICE_MAC, FENCE_CLOCK_START, FastPathBench, TEST_EPOCH, VIRTUAL_MAC,
     expected_output, next_hop_via, proptest_runner, simplify_packet, translated_key,
 };
 use types::{Endpoint, Epoch, FlowKey, GroupId, Instant, Protocol};
@@ -184,13 +184,13 @@ fn flow_is_forwarded_only_while_fence_generation_and_next_hop_are_valid(mut benc
     assert!(
         bench
             .control
-            .first_packet_age(GroupId::First, Epoch(TEST_EPOCH + 1))
+            .time_since_first_packet(GroupId::First, Epoch(TEST_EPOCH + 1))
             .is_some()
     );
     assert_eq!(
         bench
             .control
-            .first_packet_age(GroupId::First, Epoch(TEST_EPOCH)),
+            .time_since_first_packet(GroupId::First, Epoch(TEST_EPOCH)),
         None
     );
 
@@ -230,13 +230,15 @@ fn forwarding_stops_when_the_epoch_fence_lease_expires(mut bench: FastPathBench)
     bench.install_flow(&flow);
     bench
         .gate
-        .renew_lease(Instant::START + PROCESS_AGE + Duration::from_hours(1));
+        .renew_lease(Instant::START + FENCE_CLOCK_START + Duration::from_hours(1));
     assert!(bench.forward_frame(&frame).is_some());
-    bench.gate.renew_lease(Instant::START + PROCESS_AGE / 2);
+    bench
+        .gate
+        .renew_lease(Instant::START + FENCE_CLOCK_START / 2);
     assert_eq!(bench.forward_frame(&frame), None);
     bench
         .gate
-        .renew_lease(Instant::START + PROCESS_AGE + Duration::from_hours(1));
+        .renew_lease(Instant::START + FENCE_CLOCK_START + Duration::from_hours(1));
     assert!(bench.forward_frame(&frame).is_some(), "it goes on");
 }
 
@@ -278,7 +280,8 @@ fn xdp_forwards_a_valid_checksum_that_resembles_a_partial_one() {
             continue;
         };
         // Adjust two payload bytes so that the partial checksum becomes the correct one.
-        let off = wire::checksum::transport(ip.src, ip.dst, ip.protocol, ip.l4(&left)).unwrap();
+        let off =
+            wire::checksum::transport_checksum(ip.src, ip.dst, ip.protocol, ip.l4(&left)).unwrap();
         let word = wire::checksum::Sum::new()
             .add_bytes(&spec.data[..2])
             .add_u16(off)
@@ -305,14 +308,14 @@ fn forwarded_packets_are_counted_per_flow_and_interface(mut bench: FastPathBench
     assert_eq!(bench.flows.usage(place, &key).unwrap(), None);
     bench.install_flow(&flow);
     let before = bench.flows.usage(place, &key).unwrap().unwrap();
-    assert_eq!((before.packets, before.idle), (0, None));
+    assert_eq!((before.packets, before.idle_time), (0, None));
     for _ in 0..5 {
         bench.forward_frame(&frame);
     }
     let usage = bench.flows.usage(place, &key).unwrap().unwrap();
     let length = u64::try_from(frame.len() - 14).unwrap();
     assert_eq!((usage.packets, usage.bytes), (5, 5 * length));
-    assert!(usage.idle.unwrap() < Duration::from_secs(1));
+    assert!(usage.idle_time.unwrap() < Duration::from_secs(1));
     let traffic = bench.program.interfaces.traffic(place).unwrap();
     assert_eq!((traffic.rx_packets, traffic.tx_packets), (5, 5));
 }
@@ -371,7 +374,7 @@ fn flow_changes_apply_in_order_and_a_full_map_is_reported() {
         });
     }
     let refused = bench.flows.flush().unwrap_err();
-    assert_eq!(refused.lost, 36, "{refused:?}");
+    assert_eq!(refused.unwritten_flows, 36, "{refused:?}");
 }
 
 #[test]

@@ -14,7 +14,7 @@ use super::forwarding::session::device_mac;
 use lab::host::{Host, NetChange};
 use lab::link::PortConfig;
 use lab::progress::Progress;
-use lab::topology::pair_witness::net;
+use lab::topology::pair_witness::ip_prefix;
 use lab::topology::{PairNetwork, Side};
 
 /// The first of the sixteen source addresses of the background sessions.
@@ -44,7 +44,7 @@ pub(super) struct BackgroundSessions {
 
 impl BackgroundSessions {
     /// Adds a source and a destination host to `network`, without sending yet. Returns `None` if `sessions` is 0.
-    pub(super) fn attach(
+    pub(super) fn add_hosts(
         network: &PairNetwork,
         session_count: u32,
     ) -> anyhow::Result<Option<Self>> {
@@ -58,7 +58,7 @@ impl BackgroundSessions {
         network
             .switch
             .connect(&listener, PortConfig::new("wan", "wan0"))?;
-        listener.apply(&[NetChange::Address("wan0", net(DESTINATION_IP, 24))])?;
+        listener.apply(&[NetChange::Address("wan0", ip_prefix(DESTINATION_IP, 24))])?;
         let ends = Endpoints {
             client_mac: device_mac(&sender, "lan0")?,
             router_mac: VIRTUAL_MAC,

@@ -85,7 +85,7 @@ struct MemorySamples {
 
 impl MemorySamples {
     /// The median memory use in the second and in the last quarter of the run.
-    fn quarter_medians(&self) -> Option<(f64, f64)> {
+    fn second_and_last_quarter_medians(&self) -> Option<(f64, f64)> {
         let quarter = self.samples.len() / 4;
         let part = |from: usize| median(self.samples.get(from..from + quarter)?);
         part(quarter).zip(part(self.samples.len() - quarter))
@@ -95,7 +95,8 @@ impl MemorySamples {
         let grown = |(then, now): (f64, f64)| {
             now - then > GROWTH_TOLERANCE_BYTES.max(then * MEMORY_GROWTH_TOLERANCE)
         };
-        self.quarter_medians().is_some_and(|both| !grown(both))
+        self.second_and_last_quarter_medians()
+            .is_some_and(|both| !grown(both))
     }
 }
 
@@ -112,7 +113,7 @@ fn run_benchmark(args: &ChurnArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let mut testbed = Testbed::build(sandbox, options, clock, &progress)?;
     let active = testbed.wait_until_ready(&progress)?;
     let background =
-        BackgroundSessions::attach(testbed.cluster.network(), args.rate * FLOW_REUSE_PERIOD_S)?;
+        BackgroundSessions::add_hosts(testbed.cluster.network(), args.rate * FLOW_REUSE_PERIOD_S)?;
     let mut traffic = ChurnTraffic {
         background: background.context("no background sessions to open")?,
         sessions_per_second: f64::from(args.rate),
@@ -147,7 +148,7 @@ fn run_benchmark(args: &ChurnArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         ));
     }
     progress.step("waiting until the last session has ended");
-    let left = LeakCounts::wait_for_none(&mut testbed, clock, &progress)?;
+    let left = LeakCounts::wait_until_zero(&mut testbed, clock, &progress)?;
     progress.step("sending a burst larger than the frame pool");
     let opened = traffic.send_final_burst(&mut testbed, active, &progress)?;
     progress.end();
@@ -214,7 +215,7 @@ fn print_report(
     let mut cases = Vec::new();
     for memory in memories {
         let name = memory.member.name();
-        let (then, now) = memory.quarter_medians().unwrap_or_default();
+        let (then, now) = memory.second_and_last_quarter_medians().unwrap_or_default();
         let [then, now] = [then, now].map(|bytes| bytes / MIB);
         table.add_row([
             name.to_owned(),

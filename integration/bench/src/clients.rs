@@ -9,7 +9,7 @@ use lab::failure::OutputFormat;
 use lab::host::{Host, NetChange, UnknownUnicast};
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
-use lab::topology::pair_witness::{LAN_GATEWAY, WAN_ADDRESS, net};
+use lab::topology::pair_witness::{LAN_GATEWAY, WAN_ADDRESS, ip_prefix};
 use lab::topology::{PairNetwork, Side};
 use runtime::Clock;
 
@@ -178,8 +178,8 @@ fn build_linux_router() -> Result<PairNetwork> {
     let network = PairNetwork::build()?;
     let host = &network.node(Side::A).host;
     host.apply(&[
-        NetChange::Address("lan0", net(LAN_GATEWAY, 24)),
-        NetChange::Address("wan0", net(WAN_ADDRESS, 24)),
+        NetChange::Address("lan0", ip_prefix(LAN_GATEWAY, 24)),
+        NetChange::Address("wan0", ip_prefix(WAN_ADDRESS, 24)),
     ])?;
     host.enable_forwarding()?;
     let rules = "table ip nat { chain out { type nat hook postrouting priority srcnat; oifname wan0 masquerade; }; }";

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use identity::{Authority, DnsLabel, MemberKey, Subject};
+use identity::{CertificateAuthority, DnsLabel, MemberKey, Subject};
 use raft::{MemberKind, TlsFiles};
 use runtime::Clock;
 use runtime::files::{ReadAccess, create_private_directory, replace};
@@ -21,7 +21,7 @@ pub(super) fn issue_certificates<'a>(
 ) -> anyhow::Result<()> {
     let now = clock.unix_millis() / 1_000;
     let cluster = DnsLabel::new(cluster)?;
-    let authority = Authority::generate(cluster.clone(), now)?;
+    let authority = CertificateAuthority::generate(cluster.clone(), now)?;
     create_private_directory(directory)?;
     let pem = authority.certificate().to_pem();
     replace(&directory.join(CA_FILE), &pem, ReadAccess::Owner)?;
@@ -32,7 +32,7 @@ pub(super) fn issue_certificates<'a>(
         };
         let key = MemberKey::generate()?;
         let request = key.certificate_request(&subject)?;
-        let lifetime = Authority::MEMBER_LIFETIME_SECS;
+        let lifetime = CertificateAuthority::MEMBER_LIFETIME_SECS;
         let certificate = authority
             .sign((&subject.member, kind), &request, now, lifetime)
             .with_context(|| format!("cannot issue a certificate for {name}"))?;

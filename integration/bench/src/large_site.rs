@@ -207,7 +207,7 @@ fn measure_outage_ms(
         pair,
         SessionCounts {
             tcp_connections: TCP_CONNECTION_COUNT,
-            background: 0,
+            idle_udp_sessions: 0,
         },
         progress,
     )?;

@@ -126,7 +126,10 @@ pub enum BenchCommand {
 /// Runs a `tandem lab` command. Must be called before the process starts any thread.
 pub fn run(command: &LabCommand) -> ExitCode {
     let is_optimised = env!("TANDEM_OPT_LEVEL") == "3";
-    if matches!(command, LabCommand::Bench(_)) && !is_optimised && lab::sandbox::is_outside() {
+    if matches!(command, LabCommand::Bench(_))
+        && !is_optimised
+        && lab::sandbox::is_outside_sandbox()
+    {
         eprintln!(
             "note: this build is not fully optimised; measure with 'cargo run --profile dist'"
         );

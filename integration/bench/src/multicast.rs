@@ -101,7 +101,7 @@ fn measure_outages(rounds: u8, sandbox: &Sandbox) -> Result<[Vec<f64>; 2]> {
         let active = pair.wait_until_ready(
             SessionCounts {
                 tcp_connections: 0,
-                background: 1,
+                idle_udp_sessions: 1,
             },
             &progress,
         )?;

@@ -44,17 +44,17 @@ pub(super) struct SessionCounts {
     /// The number of established TCP connections.
     pub(super) tcp_connections: u32,
     /// The number of idle UDP sessions that fill the session table.
-    pub(super) background: u32,
+    pub(super) idle_udp_sessions: u32,
 }
 
 impl SessionCounts {
     /// The total number of sessions.
     pub(super) const fn total(self) -> u32 {
-        self.tcp_connections.saturating_add(self.background)
+        self.tcp_connections.saturating_add(self.idle_udp_sessions)
     }
 
     /// Extends `time_limit` by the time that a restarted router may need to receive these sessions.
-    pub(super) fn extend_timeout(self, time_limit: Duration) -> Duration {
+    pub(super) fn add_replication_time(self, time_limit: Duration) -> Duration {
         time_limit + Duration::from_micros(REPLICATION_US_PER_SESSION * u64::from(self.total()))
     }
 }
@@ -118,7 +118,7 @@ impl RouterPair for Testbed {
         copies: SessionCounts,
         progress: &Progress,
     ) -> anyhow::Result<Side> {
-        let time_limit = copies.extend_timeout(READY_TIMEOUT);
+        let time_limit = copies.add_replication_time(READY_TIMEOUT);
         let active = self.wait_until_ready_for(time_limit, progress)?;
         self.wait_for_same_epoch(progress)?;
         if copies.total() > 0 {
@@ -128,11 +128,11 @@ impl RouterPair for Testbed {
     }
 
     fn fail(&mut self, side: Side) -> anyhow::Result<u64> {
-        Ok(self.cluster.fail(side)?)
+        Ok(self.cluster.kill_and_cut_links(side)?)
     }
 
     fn halt(&mut self, side: Side) -> anyhow::Result<u64> {
-        Ok(self.cluster.halt(side)?)
+        Ok(self.cluster.suspend_and_cut_links(side)?)
     }
 
     fn switch_over(&mut self, side: Side) -> anyhow::Result<()> {
@@ -144,7 +144,7 @@ impl RouterPair for Testbed {
     }
 
     fn restart(&mut self, side: Side) -> anyhow::Result<()> {
-        Ok(self.cluster.revive(side)?)
+        Ok(self.cluster.restart_and_restore_links(side)?)
     }
 
     fn check_running(&mut self) -> anyhow::Result<()> {

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ::sim::campaign::{Campaign, Report, StopCondition};
+use ::sim::campaign::{Report, SimulationBatch, StopCondition};
 use ::sim::{MinimalFailure, SeedRange, Topology, Trace};
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
@@ -96,7 +96,7 @@ fn try_run(args: &SimArgs) -> anyhow::Result<bool> {
             );
         }
     }
-    let campaign = Campaign {
+    let campaign = SimulationBatch {
         seeds,
         threads: std::thread::available_parallelism()
             .context("cannot count the processors")?

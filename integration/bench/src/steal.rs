@@ -21,7 +21,7 @@ impl CpuTicks {
     }
 
     /// Adds the ticks that elapsed between the readings `before` and `after`.
-    pub(super) const fn add_between(&mut self, before: Self, after: Self) {
+    pub(super) const fn add_elapsed_ticks(&mut self, before: Self, after: Self) {
         self.total += after.total.saturating_sub(before.total);
         self.stolen += after.stolen.saturating_sub(before.stolen);
     }
@@ -68,8 +68,8 @@ mod tests {
         let at = |total, stolen| CpuTicks { total, stolen };
         let mut sum = CpuTicks::default();
         assert!(sum.stolen_fraction() < 1e-9);
-        sum.add_between(at(100, 50), at(110, 51));
-        sum.add_between(at(200, 90), at(230, 99));
+        sum.add_elapsed_ticks(at(100, 50), at(110, 51));
+        sum.add_elapsed_ticks(at(200, 90), at(230, 99));
         assert!((sum.stolen_fraction() - 0.25).abs() < 1e-9);
     }
 

@@ -210,7 +210,7 @@ fn measure_switchovers(
         let before = load.tcp.report();
         let copies = SessionCounts {
             tcp_connections: u32::try_from(before.alive).unwrap_or(u32::MAX),
-            background: 0,
+            idle_udp_sessions: 0,
         };
         let active = pair.wait_until_ready(copies, progress)?;
         std::thread::sleep(SETTLE_TIME);

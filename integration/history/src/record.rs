@@ -104,7 +104,7 @@ pub struct HistorySummary {
     /// The number of commits whose outcome the client never learned.
     pub unknown: usize,
     /// The number of commits with an unknown outcome that were later observed to be applied.
-    pub unknown_applied: usize,
+    pub unknown_but_applied: usize,
     /// The number of reads of a node's running configuration.
     pub reads: usize,
     /// The newest revision observed.
@@ -183,7 +183,7 @@ impl History {
                 CommitReply::Unknown => {
                     summary.unknown += 1;
                     let seen = known.get(&commit.base_revision.saturating_add(1));
-                    summary.unknown_applied += usize::from(seen == Some(&commit.digest));
+                    summary.unknown_but_applied += usize::from(seen == Some(&commit.digest));
                 }
             }
         }

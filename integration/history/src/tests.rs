@@ -183,7 +183,7 @@ fn commit_with_unknown_outcome_may_apply_late_or_never() {
     history.reads = vec![read_call(55, 56, 0, 1), read_call(75, 76, 0, 2)];
     history.final_versions = final_versions_at(2);
     let summary = history.check().unwrap();
-    assert_eq!((summary.unknown, summary.unknown_applied), (1, 1));
+    assert_eq!((summary.unknown, summary.unknown_but_applied), (1, 1));
 
     // It cannot take effect before it was sent.
     history.commits = vec![
@@ -221,7 +221,7 @@ fn observed_digest_decides_which_unknown_commit_was_applied() {
         commit_call(20, 30, 0, CommitReply::Stale(2)),
     ];
     history.final_versions = final_versions_at(2);
-    assert_eq!(history.check().unwrap().unknown_applied, 1);
+    assert_eq!(history.check().unwrap().unknown_but_applied, 1);
     // The commit sent after revision 2 was observed cannot have created it.
     for end in &mut history.final_versions {
         end.version.digest = 777;

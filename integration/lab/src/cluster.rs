@@ -155,7 +155,7 @@ impl Cluster {
 
     /// Simulates a power failure of a node: sends `SIGKILL` and cuts all its links. Returns the time in Unix
     /// nanoseconds.
-    pub fn fail(&mut self, side: Side) -> Result<u64, ClusterError> {
+    pub fn kill_and_cut_links(&mut self, side: Side) -> Result<u64, ClusterError> {
         let mut killed = self.take_process(Member::Node(side));
         let at = unix_nanos();
         if let Some(process) = &mut killed {
@@ -171,7 +171,7 @@ impl Cluster {
     /// Simulates a power failure of a node with a large table: stops its process and cuts its links. Killing it would
     /// make the kernel free its memory on the survivors' cores, and lengthen the outage. Returns the time in Unix
     /// nanoseconds.
-    pub fn halt(&mut self, side: Side) -> Result<u64, ClusterError> {
+    pub fn suspend_and_cut_links(&mut self, side: Side) -> Result<u64, ClusterError> {
         let halted = self.take_process(Member::Node(side));
         let at = unix_nanos();
         if let Some(process) = &halted {
@@ -192,7 +192,7 @@ impl Cluster {
     }
 
     /// Restarts a failed node and restores its links.
-    pub fn revive(&mut self, side: Side) -> Result<(), ClusterError> {
+    pub fn restart_and_restore_links(&mut self, side: Side) -> Result<(), ClusterError> {
         if let Some(mut process) = self.halted_process.take() {
             process.kill()?;
         }

@@ -81,7 +81,7 @@ impl TrafficLoad {
         };
         let tcp = TcpTraffic::start(&network.client, options, clock)?;
         let deadline = clock.now() + OPEN_TIMEOUT;
-        while !tcp.is_settled() {
+        while !tcp.are_all_open_or_refused() {
             progress.show_detail(&format!(
                 "{} of {connections} connections open",
                 tcp.report().opened

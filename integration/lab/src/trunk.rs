@@ -35,7 +35,7 @@ impl Trunk {
             .relay_host
             .set_sysctl("ipv6.conf.default.disable_ipv6", "1")?;
         for &vlan in vlans {
-            let access = trunk.access_bridge(vlan);
+            let access = trunk.access_bridge_name(vlan);
             switch.add_bridge(&access)?;
             let tagged = trunk.open_relay_socket(
                 switch,
@@ -55,14 +55,17 @@ impl Trunk {
     }
 
     /// The name of the bridge whose ports are untagged members of `vlan`.
-    pub fn access_bridge(&self, vlan: u16) -> String {
+    pub fn access_bridge_name(&self, vlan: u16) -> String {
         format!("{}-{vlan}", self.bridge)
     }
 
     /// Creates a host whose device `lan0` is in `vlan`, without addresses.
     pub fn host(&self, switch: &Switch, name: &str, vlan: u16) -> Result<Host> {
         let host = Host::new(name)?;
-        switch.connect(&host, PortConfig::new(&self.access_bridge(vlan), "lan0"))?;
+        switch.connect(
+            &host,
+            PortConfig::new(&self.access_bridge_name(vlan), "lan0"),
+        )?;
         Ok(host)
     }
 

@@ -110,7 +110,9 @@ fn tcp_connections_exchange_uncorrupted_data(_: &Sandbox) -> anyhow::Result<()> 
     let server = EchoServer::start(&net.server, ECHO_PORT)?;
     let options = TcpOptions::new((SERVER, ECHO_PORT).into(), 200);
     let traffic = TcpTraffic::start(&net.client, options, Clock::start())?;
-    wait_until("all connections are open", || traffic.is_settled())?;
+    wait_until("all connections are open", || {
+        traffic.are_all_open_or_refused()
+    })?;
     wait_until("each had several turns", || {
         traffic.report().exchanged > 1_000
     })?;
@@ -134,7 +136,9 @@ fn connection_to_a_closed_port_counts_as_refused(_: &Sandbox) -> anyhow::Result<
     let net = build_test_network()?;
     let options = TcpOptions::new((SERVER, ECHO_PORT).into(), 3);
     let traffic = TcpTraffic::start(&net.client, options, Clock::start())?;
-    wait_until("all connections are refused", || traffic.is_settled())?;
+    wait_until("all connections are refused", || {
+        traffic.are_all_open_or_refused()
+    })?;
     let (report, deaths) = traffic.stop()?;
     ensure!((report.opened, report.refused) == (0, 3), "{report:?}");
     ensure!(deaths.values().sum::<u64>() == 3, "{deaths:?}");

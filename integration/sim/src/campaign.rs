@@ -13,7 +13,7 @@ use crate::world::{RunResult, Violation, run};
 
 /// A set of simulation runs: every seed in every topology.
 #[derive(Clone, Debug)]
-pub struct Campaign {
+pub struct SimulationBatch {
     /// The seeds to run in each topology.
     pub seeds: SeedRange,
     /// The topologies to simulate.
@@ -75,7 +75,7 @@ impl Report {
     }
 }
 
-impl Campaign {
+impl SimulationBatch {
     /// Runs the campaign, and calls `progress` after each run. `stop_at_first` selects whether the first violation ends
     /// it.
     pub fn run(&self, stop_at_first: StopCondition, progress: impl Fn() + Sync) -> Report {

@@ -27,13 +27,13 @@ const FALSE_REPORT_INTERVAL_MS: (u64, u64) = (2_000, 9_000);
 /// The minimum and maximum duration of a false report of a peer failure.
 const FALSE_REPORT_MS: (u64, u64) = (1, 600);
 /// The minimum and maximum duration of a burst of requests.
-const BURST_MS: (u64, u64) = (10, 800);
+const REQUEST_BURST_MS: (u64, u64) = (10, 800);
 /// The minimum and maximum idle time between two bursts of requests.
-const IDLE_MS: (u64, u64) = (1_500, 7_000);
+const WORKLOAD_IDLE_MS: (u64, u64) = (1_500, 7_000);
 
 /// The failure detectors of all nodes, and the times at which the workload is idle.
 #[derive(Debug)]
-pub(crate) struct Detector {
+pub(crate) struct FailureDetectors {
     random: Random,
     detection_time: Millis,
     misses_stalls: bool,
@@ -45,7 +45,7 @@ pub(crate) struct Detector {
     request_burst: (Millis, Millis),
 }
 
-impl Detector {
+impl FailureDetectors {
     /// Creates a failure detector for one seed in five. Returns `None` for the other seeds, whose runs are busy
     /// throughout and use the ordinary Raft timers.
     pub(crate) fn for_seed(seed: u64, mut random: Random) -> Option<Self> {
@@ -65,11 +65,11 @@ impl Detector {
     }
 
     /// Whether the simulated clients make requests at `now`.
-    pub(crate) fn is_busy(&mut self, now: Millis) -> bool {
+    pub(crate) fn is_workload_active(&mut self, now: Millis) -> bool {
         is_in_recurring_period(
             &mut self.request_burst,
             now,
-            (IDLE_MS, BURST_MS),
+            (WORKLOAD_IDLE_MS, REQUEST_BURST_MS),
             &mut self.random,
         )
     }
@@ -102,7 +102,7 @@ impl Detector {
             let ranges = (FALSE_REPORT_INTERVAL_MS, FALSE_REPORT_MS);
             let lies = allow_false_reports
                 && is_in_recurring_period(report, now, ranges, &mut self.random);
-            process.inspect(|cluster| cluster.set_peer_alive(is_alive && !lies));
+            process.with_cluster(|cluster| cluster.set_peer_alive(is_alive && !lies));
         }
     }
 }

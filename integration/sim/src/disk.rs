@@ -94,7 +94,7 @@ impl Disk {
     }
 
     /// Whether the disk has unsynced writes, which a crash could lose.
-    pub fn has_unsynced(&self) -> bool {
+    pub fn has_unsynced_writes(&self) -> bool {
         !self.0.lock().unsynced.is_empty()
     }
 
@@ -121,7 +121,7 @@ impl Disk {
     }
 
     /// Replaces the disk with an empty one.
-    pub fn replace(&self) {
+    pub fn replace_with_empty(&self) {
         let mut content = self.0.lock();
         content.clear();
         content.has_quarantined_store = false;

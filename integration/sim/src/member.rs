@@ -42,11 +42,11 @@ const INCARNATION_STEP: u32 = 1_000;
 
 /// A summary of the hello replies that a starting member receives from the other nodes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct StartupReplies {
+pub(crate) struct HelloReplySummary {
     /// The member's newest incarnation (process run) that the cluster has committed.
     pub(crate) committed_incarnation: Option<Incarnation>,
     /// Whether no other member replied.
-    pub(crate) no_reply: bool,
+    pub(crate) is_unanswered: bool,
 }
 
 /// The settings that all members of a run share.
@@ -85,7 +85,7 @@ pub(crate) struct Member {
     pub(crate) id: NodeId,
     pub(crate) kind: MemberKind,
     /// The member's stored member list, updated from the committed one for as long as that includes this member.
-    pub(crate) stored_list: MemberList,
+    pub(crate) stored_members: MemberList,
     pub(crate) disk: Disk,
     pub(crate) process: Option<Process>,
     /// The number of times that the member has started.
@@ -157,12 +157,12 @@ impl Member {
         id: NodeId,
         kind: MemberKind,
         disk: Disk,
-        stored_list: MemberList,
+        stored_members: MemberList,
     ) -> Self {
         Self {
             id,
             kind,
-            stored_list,
+            stored_members,
             disk,
             process: None,
             incarnation_count: 0,
@@ -173,7 +173,7 @@ impl Member {
     pub(crate) fn start(
         &mut self,
         settings: &MemberSettings,
-        replies: StartupReplies,
+        replies: HelloReplySummary,
         now: Millis,
         outbox: &Arc<Mutex<Outbox>>,
     ) -> Result<(), BootError> {
@@ -187,7 +187,7 @@ impl Member {
         let incarnation = Incarnation(self.incarnation_count * INCARNATION_STEP);
         // In a two-member cluster, the peer has every entry that an outdated store lacks, except those that one member
         // committed alone.
-        let accept_outdated = self.stored_list.members.len() <= 2;
+        let accept_outdated = self.stored_members.members.len() <= 2;
         let store_incarnation =
             self.disk
                 .open(incarnation, replies.committed_incarnation, accept_outdated);
@@ -197,8 +197,9 @@ impl Member {
             store_incarnation,
             store_is_behind: store_incarnation.is_some()
                 && store_incarnation < replies.committed_incarnation,
-            started_isolated: replies.no_reply,
-            had_data: self.disk.has_quarantined_store() || self.stored_list.version.is_committed(),
+            started_isolated: replies.is_unanswered,
+            had_committed_data: self.disk.has_quarantined_store()
+                || self.stored_members.version.is_committed(),
             clock: {
                 let _inside = runtime.enter();
                 Clock::start_at(self.wall_clock_ns(now))
@@ -251,8 +252,8 @@ impl Member {
         ClusterPlan {
             cluster_id: CLUSTER_NAME.to_owned(),
             local_id: self.id,
-            members: self.stored_list.members.clone(),
-            membership_version: self.stored_list.version,
+            members: self.stored_members.members.clone(),
+            membership_version: self.stored_members.version,
             listen: ListenSockets::Addresses(Vec::new()),
             data_dir: "(simulated)".into(),
             store: raft::StoreKind::default(),
@@ -267,10 +268,10 @@ impl Member {
         let Some(process) = &self.process else {
             return;
         };
-        let (members, version) = process.inspect(|cluster| cluster.control.member_list());
+        let (members, version) = process.with_cluster(|cluster| cluster.control.member_list());
         let list = MemberList { members, version };
         if list.contains(self.id) {
-            self.stored_list = list;
+            self.stored_members = list;
         }
     }
 
@@ -365,13 +366,13 @@ impl Process {
     }
 
     /// Calls a closure on the member's cluster handles within its runtime, so that it sees the member's clock.
-    pub(crate) fn inspect<T>(&self, look: impl FnOnce(&Cluster) -> T) -> T {
+    pub(crate) fn with_cluster<T>(&self, look: impl FnOnce(&Cluster) -> T) -> T {
         let _inside = self.runtime.enter();
         look(&self.cluster)
     }
 
     /// Returns and clears the records of the entries and snapshots that the member applied since the last call.
-    pub(crate) fn take_applied(&self) -> Vec<AppliedRecord> {
+    pub(crate) fn take_applied_records(&self) -> Vec<AppliedRecord> {
         std::mem::take(&mut self.recorder.0.lock())
     }
 }

@@ -54,7 +54,7 @@ impl Operator {
 
 /// The reason why a Raft group stopped in this process, if one has.
 pub(crate) fn stop_reason(process: &Process) -> Option<String> {
-    process.inspect(|cluster| {
+    process.with_cluster(|cluster| {
         [cluster.control.status(), cluster.state.status()]
             .into_iter()
             .find_map(|status| match status.health {

@@ -31,7 +31,7 @@ pub(crate) struct SiteState {
     /// Whether VRRP advertisements between the nodes are dropped.
     pub(crate) drops_advertisements: bool,
     /// Nodes that cannot reach any tie-breaker (a host that a node must reach to force a quorum).
-    pub(crate) without_tie_breaker: BTreeSet<NodeId>,
+    pub(crate) cut_off_from_tie_breakers: BTreeSet<NodeId>,
 }
 
 /// The forced-quorum policy state machines of all nodes.
@@ -109,14 +109,17 @@ fn quorum_facts(
     let on_link = peer.filter(|peer| network.is_link_up(peer.id, local.id));
     let on_lan = peer.filter(|peer| !site.drops_advertisements && is_active(peer));
     let quorum = local.process.as_ref().is_some_and(|process| {
-        process.inspect(|cluster| cluster.control.status().health == Health::Ok)
+        process.with_cluster(|cluster| cluster.control.status().health == Health::Ok)
     });
     let named = |name: &str| vec![Name::from(name)];
     QuorumFacts {
         quorum,
         links_up: on_link.map(|_| named("ha-0")).unwrap_or_default(),
         adverts_on: on_lan.map(|_| named("lan")).unwrap_or_default(),
-        tie_breakers: vec![(TIE_BREAKER, !site.without_tie_breaker.contains(&local.id))],
+        tie_breakers: vec![(
+            TIE_BREAKER,
+            !site.cut_off_from_tie_breakers.contains(&local.id),
+        )],
     }
 }
 
@@ -125,5 +128,6 @@ fn is_active(member: &Member) -> bool {
     let Some(process) = &member.process else {
         return false;
     };
-    process.inspect(|cluster| cluster.control.state().highest_epoch().owner() == Some(member.id))
+    process
+        .with_cluster(|cluster| cluster.control.state().highest_epoch().owner() == Some(member.id))
 }

@@ -88,7 +88,7 @@ pub struct OpenedSession {
 
 impl OpenedSession {
     /// The session change that publishes the current version.
-    pub fn change(&self) -> SessionChange {
+    pub fn to_session_change(&self) -> SessionChange {
         if self.ended {
             SessionChange::Remove {
                 id: self.id,
@@ -101,7 +101,7 @@ impl OpenedSession {
     }
 
     /// Describes how this session differs in the `state` of `node`, or returns `None` if it matches.
-    pub fn mismatch_at(&self, node: NodeId, state: &ClusterState) -> Option<String> {
+    pub fn describe_mismatch(&self, node: NodeId, state: &ClusterState) -> Option<String> {
         let what = match state.session(self.id) {
             None if !self.ended => "is not known",
             Some(_) if self.ended => "was deleted but still exists",
@@ -122,7 +122,7 @@ pub(crate) struct Workload {
     request_count: u64,
     session_count: u64,
     /// The sessions that the state group accepted for replication.
-    pub(crate) opened: Vec<OpenedSession>,
+    pub(crate) opened_sessions: Vec<OpenedSession>,
     /// The outcomes received since the simulator last collected them.
     pub(crate) received_outcomes: Arc<Mutex<Vec<(RequestId, RequestOutcome)>>>,
 }
@@ -134,7 +134,7 @@ impl Workload {
             is_busy,
             request_count: 0,
             session_count: 0,
-            opened: Vec::new(),
+            opened_sessions: Vec::new(),
             received_outcomes: Arc::default(),
         }
     }
@@ -217,7 +217,7 @@ impl Workload {
                 ended: false,
             };
             if publish_session(&opened, cluster) {
-                self.opened.push(opened);
+                self.opened_sessions.push(opened);
             }
         }
         let [most, mac] =
@@ -240,7 +240,7 @@ impl Workload {
     ) -> Vec<OpenedSession> {
         let mut changed = Vec::new();
         for _ in 0..self.random.below(4) {
-            let own = self.opened.iter_mut();
+            let own = self.opened_sessions.iter_mut();
             let mut own: Vec<_> = own
                 .filter(|opened| {
                     (opened.node, opened.incarnation) == (node, incarnation) && !opened.ended
@@ -268,7 +268,7 @@ impl Workload {
 
 /// Publishes the current version of a session. Returns whether the state group accepted it.
 fn publish_session(opened: &OpenedSession, cluster: &Cluster) -> bool {
-    let change = opened.change();
+    let change = opened.to_session_change();
     cluster.state.publish(vec![change], Vec::new()).is_ok()
 }
 

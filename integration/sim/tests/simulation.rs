@@ -1,6 +1,6 @@
 //! Checks that runs are deterministic, and that some seeds of each topology pass.
 
-use sim::campaign::{Campaign, StopCondition};
+use sim::campaign::{SimulationBatch, StopCondition};
 use sim::{SeedRange, Topology, Trace};
 
 /// Environment variable with the number of seeds per topology.
@@ -43,7 +43,7 @@ fn invariants_hold_for_the_first_seeds_of_every_topology() {
         .ok()
         .and_then(|seeds| seeds.parse().ok());
     let seeds = more.unwrap_or(2);
-    let campaign = Campaign {
+    let campaign = SimulationBatch {
         seeds: SeedRange::starting_at(1, seeds).unwrap(),
         topologies: Topology::ALL.to_vec(),
         threads: 2,

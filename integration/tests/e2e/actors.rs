@@ -15,7 +15,7 @@ use crate::TANDEM_BINARY;
 pub(crate) const CASES: &[Case] = &[case!(ha_actors_of_a_settled_pair_do_not_poll)];
 
 /// The most events that each actor may handle for each session audit, which runs once a second.
-const MAX_EVENTS_PER_AUDIT: [(&str, u64); 10] = [
+const MAX_ACTOR_EVENTS_PER_SECOND: [(&str, u64); 10] = [
     ("takeover", 0),
     ("role-recorder", 0),
     ("confirmation", 0),
@@ -41,7 +41,7 @@ fn ha_actors_of_a_settled_pair_do_not_poll(sandbox: &Sandbox) -> Result<()> {
             }
             let count = |name| events.get(name).copied().context(name);
             let audits = count("session-audit")?;
-            for (name, limit) in MAX_EVENTS_PER_AUDIT {
+            for (name, limit) in MAX_ACTOR_EVENTS_PER_SECOND {
                 ensure!(count(name)? <= limit * audits, "{name}: {events:?}");
             }
             println!("{side:?}: {events:?}");

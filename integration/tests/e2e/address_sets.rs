@@ -16,7 +16,7 @@ use lab::harness::{Case, case};
 use lab::host::NetChange;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
-use lab::topology::pair_witness::{SERVER, SERVER_V6, net};
+use lab::topology::pair_witness::{SERVER, SERVER_V6, ip_prefix};
 use serde_json::Value;
 
 use self::servers::MockServers;
@@ -29,8 +29,8 @@ pub(crate) const CASES: &[Case] = &[
 
 const LISTED_ADDRESS_1: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 21);
 const LISTED_ADDRESS_2: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 23);
-const AD_HOST_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 25);
-const NEW_AD_HOST_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 27);
+const BLOCKED_HOST: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 25);
+const NEW_BLOCKED_HOST: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 27);
 const FETCH_FAILED_ALARM: &str = "address-set-fetch-failed";
 const HTTP_503_RESPONSE: &str = "503 Service Unavailable\r\n\r\n";
 const REJECT_RULE: [&str; 2] = [
@@ -49,14 +49,14 @@ fn a_block_list_survives_bad_downloads_takeover_and_restart(sandbox: &Sandbox) -
     let standby = active.other();
 
     servers.set_list_response(HTTP_503_RESPONSE);
-    servers.set_ad_host_address(Some(AD_HOST_ADDRESS));
+    servers.set_blocked_host_address(Some(BLOCKED_HOST));
     let set = [
         "router pair dns server 203.0.113.10",
         "address-set bad url http://lists.example/moved",
         "address-set bad host-name ads.example",
         "address-set bad refresh-interval 5",
     ];
-    pair.configure(active, &[set.as_slice(), &REJECT_RULE].concat())?;
+    pair.commit_settings(active, &[set.as_slice(), &REJECT_RULE].concat())?;
     wait_for_fetch_alarm(&pair, standby, "503")?;
     let ha = pair.wait_for_verdict(standby, "degraded")?.to_string();
     ensure!(ha.contains("has not been downloaded"), "{ha}");
@@ -65,23 +65,23 @@ fn a_block_list_survives_bad_downloads_takeover_and_restart(sandbox: &Sandbox) -
     wait_for_set_size(&pair, 2)?;
     pair.wait_for_verdict(active, "protected")?;
     wait::until("the first list", || {
-        expect_blocked(&pair, &[LISTED_ADDRESS_1, AD_HOST_ADDRESS]).map(Some)
+        expect_blocked(&pair, &[LISTED_ADDRESS_1, BLOCKED_HOST]).map(Some)
     })?;
     check_new_entry_ends_session(&pair, &servers)?;
 
-    let rest = [LISTED_ADDRESS_2, AD_HOST_ADDRESS, NEW_AD_HOST_ADDRESS];
+    let rest = [LISTED_ADDRESS_2, BLOCKED_HOST, NEW_BLOCKED_HOST];
     let all = [[LISTED_ADDRESS_1].as_slice(), &rest].concat();
     servers.serve_list("<html>Try again later</html>\n");
     wait_for_fetch_alarm(&pair, active, "HTML")?;
     servers.set_list_response("200 OK\r\nContent-Length: 70000000\r\n\r\n");
     wait_for_fetch_alarm(&pair, active, "larger than 64 MiB")?;
     // The certificate does not name this address.
-    pair.configure(active, &["address-set bad url https://203.0.113.10/"])?;
+    pair.commit_settings(active, &["address-set bad url https://203.0.113.10/"])?;
     wait_for_fetch_alarm(&pair, active, "certificate")?;
     expect_blocked(&pair, &all)?;
     pair.wait_for_verdict(active, "protected")?;
     let url = "address-set bad url http://lists.example/list?key=1";
-    pair.configure(active, &[url])?;
+    pair.commit_settings(active, &[url])?;
     ensure!(pair.wait_until_ready()? == active, "the role has moved");
 
     // The standby takes over without a quorum, and goes on downloading.
@@ -96,7 +96,7 @@ fn a_block_list_survives_bad_downloads_takeover_and_restart(sandbox: &Sandbox) -
 
     // The node restarts alone while both servers fail, and its peer returns with the older list.
     servers.set_list_response(HTTP_503_RESPONSE);
-    servers.set_ad_host_address(None);
+    servers.set_blocked_host_address(None);
     wait_for_fetch_alarm(&pair, standby, "(and 1 more)")?;
     pair.kill(Member::Node(standby))?;
     start_with_ca_file(&mut pair, Member::Node(standby), &ca_file)?;
@@ -112,7 +112,7 @@ fn check_new_entry_ends_session(pair: &Pair, servers: &MockServers) -> Result<()
     let (mut other_client, mut other_server, _) = sockets::tcp_pair(&pair.network, SERVER.into())?;
     sockets::transfer_bulk(&mut client, &mut server)?;
     servers.serve_list(&format!("{LISTED_ADDRESS_1}\n{LISTED_ADDRESS_2}/32\n"));
-    servers.set_ad_host_address(Some(NEW_AD_HOST_ADDRESS));
+    servers.set_blocked_host_address(Some(NEW_BLOCKED_HOST));
     wait_for_set_size(pair, 4)?;
     server.set_read_timeout(Some(Duration::from_secs(2)))?;
     wait::until_true("the connection to end", || {
@@ -137,7 +137,7 @@ fn half_a_million_prefixes_reach_both_nodes_over_ipv6(sandbox: &Sandbox) -> Resu
         |pair: &Pair, side| lab::process::resident_bytes(pair.process_id(Member::Node(side))?);
     let before = [memory(&pair, Side::A)?, memory(&pair, Side::B)?];
     let url = format!("address-set bad url http://[{SERVER_V6}]/list?key=1");
-    pair.configure(active, &[[url.as_str()].as_slice(), &REJECT_RULE].concat())?;
+    pair.commit_settings(active, &[[url.as_str()].as_slice(), &REJECT_RULE].concat())?;
     // A debug build on a busy machine needs more than one timeout.
     let attempt = || wait_for_set_size(&pair, 500_000);
     if !(0..4).any(|_| attempt().is_ok()) {
@@ -171,10 +171,10 @@ fn prepare_pair_from_setup(sandbox: &Sandbox) -> Result<Pair> {
     let addresses = [
         LISTED_ADDRESS_1,
         LISTED_ADDRESS_2,
-        AD_HOST_ADDRESS,
-        NEW_AD_HOST_ADDRESS,
+        BLOCKED_HOST,
+        NEW_BLOCKED_HOST,
     ]
-    .map(|it| NetChange::Address("wan0", net(it, 24)));
+    .map(|it| NetChange::Address("wan0", ip_prefix(it, 24)));
     pair.network.server.apply(&addresses)?;
     Ok(pair)
 }
@@ -191,8 +191,8 @@ fn expect_blocked(pair: &Pair, expected: &[Ipv4Addr]) -> Result<()> {
         SERVER,
         LISTED_ADDRESS_1,
         LISTED_ADDRESS_2,
-        AD_HOST_ADDRESS,
-        NEW_AD_HOST_ADDRESS,
+        BLOCKED_HOST,
+        NEW_BLOCKED_HOST,
     ] {
         let listener = sockets::listen_tcp(&pair.network.server, address.into())?;
         let target = listener.local_addr()?;

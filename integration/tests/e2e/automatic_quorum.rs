@@ -68,13 +68,13 @@ fn surviving_node_forces_quorum_and_its_peer_rejoins(sandbox: &Sandbox) -> Resul
 
     pair.start(Member::Node(gone))?;
     ensure!(pair.wait_until_ready()? == left, "the role has moved");
-    let together = pair.wait_until_settled()?;
+    let together = pair.wait_for_settled_quorum()?;
     ensure!(together.generation == alone.generation, "{together:?}");
     ensure!(
         together.forced_quorums == alone.forced_quorums,
         "{together:?}"
     );
-    ensure!(together.candidates.is_empty(), "{together:?}");
+    ensure!(together.saved_candidate_configs.is_empty(), "{together:?}");
     ensure!(pair.wait_for_same_config()? == text);
     wait_until_protected(&pair)?;
     pair.wait_for_replication(load.session_count())?;
@@ -115,9 +115,9 @@ fn isolated_node_does_not_force_quorum_and_rejoins_its_peer(sandbox: &Sandbox) -
 
     pair.heal_partition(cut_off, &[Lan, Wan])?;
     pair.wait_until_ready()?;
-    let together = pair.wait_until_settled()?;
+    let together = pair.wait_for_settled_quorum()?;
     ensure!(together.generation == alone.generation, "{together:?}");
-    ensure!(together.candidates.is_empty(), "{together:?}");
+    ensure!(together.saved_candidate_configs.is_empty(), "{together:?}");
     ensure!(pair.wait_for_same_config()? == text);
     wait_until_protected(&pair)?;
     load.wait_until_flowing()?;
@@ -145,9 +145,9 @@ fn when_both_nodes_force_quorum_the_losers_commit_becomes_a_candidate(
     pair.heal_partition(first, &[Wan])?;
     pair.heal_partition(second, &[Lan])?;
     let owner = pair.wait_until_ready()?;
-    let kept = |seen: &ClusterStatus| !seen.candidates.is_empty();
+    let kept = |seen: &ClusterStatus| !seen.saved_candidate_configs.is_empty();
     pair.wait_for_cluster_status(first, "a candidate", kept)?;
-    let together = pair.wait_until_settled()?;
+    let together = pair.wait_for_settled_quorum()?;
     let (winner, won, lost) = if together.generation.1 == first.name() {
         (first, &of_first, &of_second)
     } else {
@@ -158,7 +158,10 @@ fn when_both_nodes_force_quorum_the_losers_commit_becomes_a_candidate(
         "{together:?}"
     );
     let name = format!("{}-r2", winner.other().name());
-    ensure!(together.candidates == [name.clone()], "{together:?}");
+    ensure!(
+        together.saved_candidate_configs == [name.clone()],
+        "{together:?}"
+    );
     wait_for_both_forced_quorum_records(&pair, winner)?;
     ensure!(
         pair.wait_for_same_config()? == *won,
@@ -174,7 +177,11 @@ fn when_both_nodes_force_quorum_the_losers_commit_becomes_a_candidate(
     let drop = ["request", "cluster", "drop-candidate", &name];
     pair.run_cli(first, &drop)?.expect_success("is deleted")?;
     wait_until_protected(&pair)?;
-    ensure!(pair.wait_until_settled()?.candidates.is_empty());
+    ensure!(
+        pair.wait_for_settled_quorum()?
+            .saved_candidate_configs
+            .is_empty()
+    );
     pair.wait_for_replication(0)?;
     Ok(())
 }
@@ -251,7 +258,7 @@ fn no_quorum_is_forced_while_the_peer_is_reachable_on_the_lan(sandbox: &Sandbox)
 
     pair.network.restore_ha(active)?;
     ensure!(pair.wait_until_ready()? == active, "the role has moved");
-    ensure!(pair.wait_until_settled()? == before);
+    ensure!(pair.wait_for_settled_quorum()? == before);
     let text = pair.config_with_tenant("together")?;
     pair.commit(active, &text)?
         .expect_success("Configuration 2 is committed")?;
@@ -322,9 +329,9 @@ fn no_quorum_is_forced_automatically_in_a_cluster_with_a_witness(sandbox: &Sandb
     pair.network.restore(second, lan)?;
     pair.heal_partition(first, &[Wan])?;
     pair.wait_until_ready()?;
-    let together = pair.wait_until_settled()?;
+    let together = pair.wait_for_settled_quorum()?;
     ensure!(
-        together.forced_quorums.is_empty() && together.candidates.is_empty(),
+        together.forced_quorums.is_empty() && together.saved_candidate_configs.is_empty(),
         "{together:?}"
     );
     ensure!(pair.wait_for_same_config()? == text);

@@ -22,11 +22,11 @@ use crate::support::{API_USER_SETTINGS, TrafficLoad};
 pub(crate) const CASES: &[Case] = &[case!(a_cluster_is_rebuilt_from_one_backup)];
 
 fn a_cluster_is_rebuilt_from_one_backup(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::bootstrapped(sandbox, TANDEM_BINARY)?;
+    let mut pair = Pair::bootstrap_first_node(sandbox, TANDEM_BINARY)?;
     pair.join_second_node()?;
     add_witness(&mut pair)?;
     pair.wait_for_version(ClusterVersion::NEWEST)?;
-    pair.configure(Side::B, API_USER_SETTINGS)?;
+    pair.commit_settings(Side::B, API_USER_SETTINGS)?;
     let (file, source) = (
         pair.directory().join("backup"),
         pair.member_dir(Member::Node(Side::B)),

@@ -88,7 +88,7 @@ fn check_golden_file(sandbox: &Sandbox, release: Release) -> Result<()> {
 }
 
 fn observe_cli_interface(sandbox: &Sandbox, program: &str) -> Result<GoldenLines> {
-    let mut pair = Pair::bootstrapped(sandbox, program)?;
+    let mut pair = Pair::bootstrap_first_node(sandbox, program)?;
     pair.join_second_node()?;
     let mut lines = accepted_node_toml_lines(&pair)?;
     for (situation, code) in collect_exit_codes(&mut pair)? {

@@ -25,7 +25,7 @@ const COMMITS_BEFORE_RESTART: u64 = 30;
 /// The exit code of `tandem configure commit` for a refused commit.
 const EXIT_REFUSED: i32 = 1;
 const EXIT_STALE: i32 = 6;
-const EXIT_UNKNOWN: i32 = 7;
+const EXIT_OUTCOME_UNKNOWN: i32 = 7;
 
 fn commit_applies_on_both_nodes_and_persists_across_restarts(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
@@ -50,7 +50,7 @@ fn commit_applies_on_both_nodes_and_persists_across_restarts(sandbox: &Sandbox) 
         author.is_some_and(|author| author.starts_with("uid ")),
         "{shown}"
     );
-    wait_until_both_run(&pair, 2, &text)?;
+    wait_for_revision_on_both_nodes(&pair, 2, &text)?;
 
     // Make the log long enough that replaying it takes time.
     for number in 0..COMMITS_BEFORE_RESTART {
@@ -76,7 +76,7 @@ fn commit_applies_on_both_nodes_and_persists_across_restarts(sandbox: &Sandbox) 
         pair.terminate(Member::Node(side))?;
         pair.start(Member::Node(side))?;
         pair.wait_until_ready()?;
-        wait_until_both_run(&pair, last, &slower)?;
+        wait_for_revision_on_both_nodes(&pair, last, &slower)?;
         let words = pair.log_tail(Member::Node(side), 1_000);
         ensure!(
             words.contains("differs from the running configuration"),
@@ -131,7 +131,7 @@ fn stale_invalid_or_foreign_configuration_is_refused(sandbox: &Sandbox) -> Resul
     let wrong = text.replace("vrid  10", "vrid  256");
     let output = run_commit(&pair, active, &wrong, &[])?;
     ensure!(output.status.code() == Some(EXIT_REFUSED), "{output:?}");
-    wait_until_both_run(&pair, 2, &text)
+    wait_for_revision_on_both_nodes(&pair, 2, &text)
 }
 
 fn commit_fails_without_leader_and_has_unknown_outcome_without_quorum(
@@ -161,10 +161,13 @@ fn commit_fails_without_leader_and_has_unknown_outcome_without_quorum(
     pair.kill(Member::Witness)?;
     pair.kill(Member::Node(leader.other()))?;
     let output = run_commit(&pair, leader, &text, &["--base", "1", "--json"])?;
-    ensure!(output.status.code() == Some(EXIT_UNKNOWN), "{output:?}");
+    ensure!(
+        output.status.code() == Some(EXIT_OUTCOME_UNKNOWN),
+        "{output:?}"
+    );
     let object: Value = serde_json::from_slice(&output.stdout)?;
     ensure!(
-        object.pointer("/error/exit") == Some(&Value::from(EXIT_UNKNOWN)),
+        object.pointer("/error/exit") == Some(&Value::from(EXIT_OUTCOME_UNKNOWN)),
         "{object}"
     );
     pair.start(Member::Witness)?;
@@ -174,7 +177,7 @@ fn commit_fails_without_leader_and_has_unknown_outcome_without_quorum(
     wait::until_true("the commit to come after all", || {
         Ok(required_u64_field(&pair.show(leader, "config")?, "revision")? == 2)
     })?;
-    wait_until_both_run(&pair, 2, &text)?;
+    wait_for_revision_on_both_nodes(&pair, 2, &text)?;
     let output = commit_until_outcome_known(&pair, leader, &text, &["--base", "1"])?;
     ensure!(output.status.code() == Some(EXIT_STALE), "{output:?}");
     Ok(())
@@ -236,12 +239,12 @@ fn commit_until_outcome_known(
 ) -> Result<Output> {
     wait::until("an answer to a commit", || {
         let output = run_commit(pair, side, text, options)?;
-        Ok(Some(output).filter(|output| output.status.code() != Some(EXIT_UNKNOWN)))
+        Ok(Some(output).filter(|output| output.status.code() != Some(EXIT_OUTCOME_UNKNOWN)))
     })
 }
 
 /// Waits until both nodes run the configuration `text` as revision `revision`.
-fn wait_until_both_run(pair: &Pair, revision: u64, text: &str) -> Result<()> {
+fn wait_for_revision_on_both_nodes(pair: &Pair, revision: u64, text: &str) -> Result<()> {
     for side in Side::BOTH {
         let what = format!("node {} to run {revision}", side.name());
         wait::until(&what, || {

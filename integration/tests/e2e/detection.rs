@@ -22,7 +22,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(failed_ha_links_cause_no_failover),
     case!(saturated_cores_cause_no_failover).slow().exclusive(),
     case!(blocked_virtual_mac_is_reported_in_show_ha),
-    case!(the_standby_forwards_flooded_frames_if_allowed),
+    case!(standby_forwards_frames_flooded_by_the_switch_if_configured),
     case!(startup_delay_raises_no_alarm_about_a_missing_active_node),
 ];
 
@@ -80,7 +80,7 @@ fn probes_detect_a_failed_node_before_advertisements_do(sandbox: &Sandbox) -> Re
         "b device-interface wan",
     ]
     .map(|it| format!("router pair node {it} vrrp advertisement-interval 40000"));
-    pair.configure(active, &slow.each_ref().map(String::as_str))?;
+    pair.commit_settings(active, &slow.each_ref().map(String::as_str))?;
     wait::until_true("the new interval", || {
         let routers = pair.show_list(active.other(), "vrrp", "virtual_routers")?;
         Ok(routers
@@ -157,12 +157,12 @@ fn blocked_virtual_mac_is_reported_in_show_ha(sandbox: &Sandbox) -> Result<()> {
     expect_no_takeover(&pair, active.other())
 }
 
-fn the_standby_forwards_flooded_frames_if_allowed(sandbox: &Sandbox) -> Result<()> {
+fn standby_forwards_frames_flooded_by_the_switch_if_configured(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load) = start_pair_under_load(sandbox)?;
     pair.wait_for_version(ClusterVersion::NEWEST)?;
     let standby = active.other();
     for (setting, forwards) in [("suspect", true), ("never", false), ("always", true)] {
-        pair.configure(
+        pair.commit_settings(
             active,
             &[&format!(
                 "router pair redundancy-group pair forward-flooded {setting}"

@@ -9,7 +9,7 @@ use lab::host::NetChange;
 use lab::link::PortConfig;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
-use lab::topology::pair_witness::{LAN_GATEWAY, SERVER, net};
+use lab::topology::pair_witness::{LAN_GATEWAY, SERVER, ip_prefix};
 use lab::traffic::Ping;
 use runtime::Clock;
 use serde_json::Value;
@@ -188,7 +188,7 @@ fn kernel_address_conflict_is_reported_and_ipv6_can_be_removed(sandbox: &Sandbox
         })
     };
     let host = &pair.network.node(active).host;
-    host.apply(&[NetChange::Address("lo", net(LAN_GATEWAY, 32))])?;
+    host.apply(&[NetChange::Address("lo", ip_prefix(LAN_GATEWAY, 32))])?;
     wait_for_report(
         &pair,
         &format!("{LAN_GATEWAY} is also configured in the kernel on network device 'lo'"),

@@ -43,7 +43,7 @@ const CLIENTS_PER_POLL: usize = 25;
 const NEW_SESSION_INTERVAL: Duration = Duration::from_millis(4);
 
 fn changes_refused_by_a_full_queue_are_republished(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active, _servers) = start_backlogged_pair(sandbox)?;
+    let (pair, active, _servers) = start_pair_with_replication_backlog(sandbox)?;
 
     pair.network
         .restore(active, &pair.network.node(active).ha)?;
@@ -77,7 +77,7 @@ fn changes_refused_by_a_full_queue_are_republished(sandbox: &Sandbox) -> Result<
 }
 
 fn sessions_present_only_on_the_standby_are_removed(sandbox: &Sandbox) -> Result<()> {
-    let (pair, first, _servers) = start_backlogged_pair(sandbox)?;
+    let (pair, first, _servers) = start_pair_with_replication_backlog(sandbox)?;
     let second = first.other();
     let node = pair.network.node(first);
 
@@ -193,7 +193,7 @@ fn has_restarted(process: u32) -> Result<bool> {
 
 /// Starts a pair whose active node has no quorum and more new sessions than its replication queue holds. The direct HA
 /// link stays up, so there is no failover.
-fn start_backlogged_pair(sandbox: &Sandbox) -> Result<(Pair, Side, Vec<EchoServer>)> {
+fn start_pair_with_replication_backlog(sandbox: &Sandbox) -> Result<(Pair, Side, Vec<EchoServer>)> {
     let edit = |name: &str, text: &str| {
         if name == "node.toml" && !text.contains("node = \"witness\"") {
             let key = format!("insecure-lab = true\nreplication-queue = {QUEUE_CAPACITY}\n");

@@ -45,7 +45,7 @@ fn expect_cli_output(pair: &Pair, side: Side, line: &str, expected: &[&str]) -> 
 }
 
 fn show_trace_and_log_report_the_matching_firewall_rule(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::with_settings(sandbox, TANDEM_BINARY, FIREWALL_CONFIG)?;
+    let (pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, FIREWALL_CONFIG)?;
     let client = bind_udp(&pair.network.client, CLIENT.into())?;
     for _ in 0..3 {
         client.send_to(b"x", ("203.0.113.20", 99))?;
@@ -128,7 +128,7 @@ fn check_trace_suggests_rule(pair: &Pair, active: Side) -> Result<()> {
         .map(String::as_str)
         .chain(uplink)
         .collect();
-    pair.configure(active, &settings)?;
+    pair.commit_settings(active, &settings)?;
     let trace = "trace 192.0.2.100 198.19.30.9:22";
     let advice = "'ingress-interface lan', 'destination subnet:guest' and 'action allow'";
     expect_cli_output(pair, active, trace, &["inner-destination", advice])?;
@@ -138,7 +138,7 @@ fn check_trace_suggests_rule(pair: &Pair, active: Side) -> Result<()> {
         "action allow",
     ];
     let rule = rule.map(|it| format!("firewall rule 30 {it}"));
-    pair.configure(active, &rule.each_ref().map(String::as_str))?;
+    pair.commit_settings(active, &rule.each_ref().map(String::as_str))?;
     expect_cli_output(
         pair,
         active,
@@ -190,7 +190,7 @@ const WARNING_CASES: [(&[&str], &str); 3] = [
 ];
 
 fn policy_change_shows_warnings_failed_assertions_and_access_diff(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::with_settings(sandbox, TANDEM_BINARY, ASSERTION_CONFIG)?;
+    let (pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, ASSERTION_CONFIG)?;
     let shell = |settings: &[&str], command: &str| {
         let lines: Vec<_> = settings
             .iter()
@@ -256,7 +256,7 @@ fn check_offline_review(pair: &Pair, rule: &[String], gain: &str) -> Result<()> 
 }
 
 fn wan_address_change_reports_how_many_sessions_will_end(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::with_settings(sandbox, TANDEM_BINARY, "")?;
+    let (pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, "")?;
     let open = || -> Result<_> {
         let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
         transfer_bulk(&mut client, &mut server)?;

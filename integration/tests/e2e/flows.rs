@@ -16,12 +16,12 @@ use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, SERVER};
 
 use crate::TANDEM_BINARY;
-use seeded::trace_agrees_with_1000_real_flows;
+use seeded::trace_command_agrees_with_1000_real_flows;
 
 pub(crate) const CASES: &[Case] = &[
     case!(trace_explains_drops_by_policy_and_routing),
     case!(trace_reports_exhausted_nat_ports).slow(),
-    case!(trace_agrees_with_1000_real_flows).slow(),
+    case!(trace_command_agrees_with_1000_real_flows).slow(),
     case!(deleted_sessions_stay_deleted_after_a_failover),
 ];
 
@@ -54,8 +54,8 @@ fn expect_cli_output(
 }
 
 fn trace_explains_drops_by_policy_and_routing(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::with_settings(sandbox, TANDEM_BINARY, MISCONFIGURED_POLICY)?;
-    pair.configure(active, &["router pair routing default-instance static-route 198.51.100.0/25 1 next-hop 203.0.113.77"])?;
+    let (pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, MISCONFIGURED_POLICY)?;
+    pair.commit_settings(active, &["router pair routing default-instance static-route 198.51.100.0/25 1 next-hop 203.0.113.77"])?;
     let client = bind_udp(&pair.network.client, CLIENT.into())?;
     for (target, reason, cause) in [
         (
@@ -129,13 +129,14 @@ fn check_trace_on_candidate(pair: &Pair, active: Side) -> Result<()> {
 }
 
 fn trace_reports_exhausted_nat_ports(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::with_settings(sandbox, TANDEM_BINARY, MISCONFIGURED_POLICY)?;
+    let (mut pair, active) =
+        Pair::start_with_settings(sandbox, TANDEM_BINARY, MISCONFIGURED_POLICY)?;
     // Resolves the next hop.
     pair.trace(active, "192.0.2.100 203.0.113.10", None)?;
     // The rest needs no quorum, and is faster without replication.
     pair.kill(Member::Node(active.other()))?;
     pair.kill(Member::Witness)?;
-    exhaust_nat(&pair, active)?;
+    exhaust_nat_ports(&pair, active)?;
     let cause = "203.0.113.1 has no free port for UDP 203.0.113.10:53";
     expect_cli_output(
         &pair,
@@ -169,7 +170,7 @@ fn trace_reports_exhausted_nat_ports(sandbox: &Sandbox) -> Result<()> {
 }
 
 /// Exhausts the NAT ports by opening sessions to one destination until two batches in a row are refused.
-fn exhaust_nat(pair: &Pair, active: Side) -> Result<()> {
+fn exhaust_nat_ports(pair: &Pair, active: Side) -> Result<()> {
     const SESSIONS_PER_BATCH: u16 = 500;
     let (batches, mut refused) = ((1_000..65_500).step_by(SESSIONS_PER_BATCH.into()), 0);
     let send = |port: u16| UdpSocket::bind((CLIENT, port))?.send_to(b"x", (SERVER, 53));
@@ -202,7 +203,7 @@ fn exhaust_nat(pair: &Pair, active: Side) -> Result<()> {
 }
 
 fn deleted_sessions_stay_deleted_after_a_failover(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::with_settings(sandbox, TANDEM_BINARY, "")?;
+    let (mut pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, "")?;
     let open = || -> Result<_> {
         let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
         transfer_bulk(&mut client, &mut server)?;

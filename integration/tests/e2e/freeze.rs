@@ -17,14 +17,14 @@ use crate::TANDEM_BINARY;
 use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(operator_forces_quorum_on_a_frozen_node_and_is_recorded),
+    case!(quorum_forced_by_an_operator_is_recorded),
     case!(node_without_quorum_has_nat_ports_for_new_sessions).slow(),
     case!(node_that_stepped_down_recovers_its_own_config_when_the_winner_dies).slow(),
     case!(both_nodes_report_recovery_steps_after_power_loss_destroys_one_store).slow(),
 ];
 
 /// The number of commits made on one node of a split pair, so that its longer log wins when the nodes reconnect.
-const WINNER_COMMITS: u64 = 8;
+const COMMITS_DURING_PARTITION: u64 = 8;
 /// Exit code of a refused command.
 const EXIT_REFUSED: i32 = 1;
 
@@ -32,7 +32,7 @@ const FORCE_QUORUM_ARGS: [&str; 3] = ["request", "cluster", "survive"];
 const FORCE_QUORUM_UNCHECKED: [&str; 4] = ["request", "cluster", "survive", "--force"];
 const UNFREEZE_ARGS: [&str; 3] = ["request", "cluster", "thaw"];
 
-fn operator_forces_quorum_on_a_frozen_node_and_is_recorded(sandbox: &Sandbox) -> Result<()> {
+fn quorum_forced_by_an_operator_is_recorded(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, freeze_mode_options())?;
     let second = first.other();
     let load = TrafficLoad::start(&pair, 10)?;
@@ -47,7 +47,7 @@ fn operator_forces_quorum_on_a_frozen_node_and_is_recorded(sandbox: &Sandbox) ->
         .expect_exit(EXIT_REFUSED, &["is not frozen"])?;
 
     pair.kill(Member::Node(second))?;
-    expect_frozen(&pair, first)?;
+    expect_no_quorum_and_refused_commits(&pair, first)?;
     pair.run_cli(first, &FORCE_QUORUM_ARGS)?
         .expect_success("Generation 2 of the control group")?;
     let alone = pair.wait_for_cluster_status(first, "a generation of its own", |seen| {
@@ -69,7 +69,7 @@ fn operator_forces_quorum_on_a_frozen_node_and_is_recorded(sandbox: &Sandbox) ->
 
     pair.start(Member::Node(second))?;
     ensure!(pair.wait_until_ready()? == first, "the role has moved");
-    ensure!(pair.wait_until_settled()? == alone);
+    ensure!(pair.wait_for_settled_quorum()? == alone);
     ensure!(pair.wait_for_same_config()? == text);
     for side in Side::BOTH {
         pair.wait_for_verdict(side, "protected")?;
@@ -78,12 +78,12 @@ fn operator_forces_quorum_on_a_frozen_node_and_is_recorded(sandbox: &Sandbox) ->
     // Repeat with the nodes swapped, using the unfreeze command.
     pair.kill(Member::Node(first))?;
     pair.wait_until_active(second)?;
-    expect_frozen(&pair, second)?;
+    expect_no_quorum_and_refused_commits(&pair, second)?;
     pair.run_cli(second, &UNFREEZE_ARGS)?
         .expect_success("Generation 3 of the control group")?;
     pair.start(Member::Node(first))?;
     ensure!(pair.wait_until_ready()? == second, "the role has moved");
-    let together = pair.wait_until_settled()?;
+    let together = pair.wait_for_settled_quorum()?;
     let last = together.forced_quorums.last();
     let thaw = last.is_some_and(|last| last.matches(3, second.name(), "thaw"));
     ensure!(thaw && together.forced_quorums.len() == 2, "{together:?}");
@@ -100,7 +100,7 @@ fn node_without_quorum_has_nat_ports_for_new_sessions(sandbox: &Sandbox) -> Resu
     pair.wait_for_replication(55_000)?;
     pair.kill(Member::Node(active))?;
     pair.wait_until_active(left)?;
-    expect_frozen(&pair, left)?;
+    expect_no_quorum_and_refused_commits(&pair, left)?;
 
     open_sessions(&pair, 60_000..63_000)?;
     // Blocks used without a grant do not carry over into the new cluster generation.
@@ -151,7 +151,7 @@ fn node_that_stepped_down_recovers_its_own_config_when_the_winner_dies(
     pair.wait_until_ready()?;
     pair.partition(winner, &[Lan, Wan])?;
     for side in Side::BOTH {
-        expect_frozen(&pair, side)?;
+        expect_no_quorum_and_refused_commits(&pair, side)?;
         pair.run_cli(side, &FORCE_QUORUM_ARGS)?
             .expect_success("Generation 2")?;
     }
@@ -159,7 +159,7 @@ fn node_that_stepped_down_recovers_its_own_config_when_the_winner_dies(
     pair.commit(loser, &own)?
         .expect_success("Configuration 2 is committed")?;
     let mut winner_config = String::new();
-    for number in 0..WINNER_COMMITS {
+    for number in 0..COMMITS_DURING_PARTITION {
         winner_config = pair.config_with_tenant(&format!("the-winners-{number}"))?;
         pair.commit(winner, &winner_config)?
             .expect_success("is committed")?;
@@ -174,7 +174,7 @@ fn node_that_stepped_down_recovers_its_own_config_when_the_winner_dies(
     wait::until_true("the winner's configurations to arrive", || {
         let shown = pair.show(loser, "config")?;
         let known = shown.get("committed_revision").and_then(Value::as_u64);
-        Ok(known == Some(WINNER_COMMITS + 1))
+        Ok(known == Some(COMMITS_DURING_PARTITION + 1))
     })?;
     pair.kill(Member::Node(winner))?;
     disk.free_space()?;
@@ -182,7 +182,7 @@ fn node_that_stepped_down_recovers_its_own_config_when_the_winner_dies(
 
     // The loser keeps its own configuration and reports how to continue.
     ensure!(pair.running_config(loser)? == own);
-    expect_frozen(&pair, loser)?;
+    expect_no_quorum_and_refused_commits(&pair, loser)?;
     pair.run_cli(loser, &FORCE_QUORUM_ARGS)?
         .expect_success("was started by b with configuration 2.")?;
     ensure!(pair.running_config(loser)? == own);
@@ -193,15 +193,17 @@ fn node_that_stepped_down_recovers_its_own_config_when_the_winner_dies(
     // The winner's own commits are preserved too, as candidates.
     pair.start(Member::Node(winner))?;
     pair.wait_until_ready()?;
-    let all = |seen: &ClusterStatus| u64::try_from(seen.candidates.len()) == Ok(WINNER_COMMITS);
+    let all = |seen: &ClusterStatus| {
+        u64::try_from(seen.saved_candidate_configs.len()) == Ok(COMMITS_DURING_PARTITION)
+    };
     pair.wait_for_cluster_status(loser, "the winner's configurations", all)?;
-    let together = pair.wait_until_settled()?;
+    let together = pair.wait_for_settled_quorum()?;
     ensure!(
         together.generation == (3, loser.name().into()),
         "{together:?}"
     );
     ensure!(pair.wait_for_same_config()? == text);
-    let last = format!("{}-r{}", winner.name(), WINNER_COMMITS + 1);
+    let last = format!("{}-r{}", winner.name(), COMMITS_DURING_PARTITION + 1);
     let shown = ["show", "config", "--candidate", &last];
     pair.run_cli(loser, &shown)?.expect_success(&winner_config)
 }
@@ -257,7 +259,7 @@ fn freeze_mode_options() -> PairOptions<'static> {
 
 /// Waits until the node is frozen (without a quorum, waiting for an operator), then checks that it refuses commits and
 /// suggests the unfreeze command.
-fn expect_frozen(pair: &Pair, side: Side) -> Result<()> {
+fn expect_no_quorum_and_refused_commits(pair: &Pair, side: Side) -> Result<()> {
     pair.wait_for_cluster_status(side, "the freeze and its end", |seen| {
         seen.quorum_state == "frozen" && seen.has_reason("tandem request cluster unfreeze")
     })?;

@@ -87,7 +87,7 @@ fn check_archive_opens(sandbox: &Sandbox, release: Release, archive: &Path) -> R
     }
     pair.start(NODE_B)?;
     pair.wait_until_ready()?;
-    pair.wait_for_records(&records)?;
+    pair.wait_for_stored_records(&records)?;
     pair.wait_for_version(release.cluster_version)?;
     pair.run_cli(Side::B, FINALIZE_ARGS)?
         .expect_success("No upgrade is in progress")?;
@@ -124,7 +124,7 @@ fn record_data_archive(sandbox: &Sandbox, release: Release, archive: &Path) -> R
     pair.start(NODE_A)?;
     pair.start(NODE_B)?;
     pair.wait_until_ready()?;
-    pair.configure(Side::A, RETENTION_SETTINGS)?;
+    pair.commit_settings(Side::A, RETENTION_SETTINGS)?;
     // Forcing quorum writes a snapshot, which node b receives when it returns. Log entries follow it.
     pair.kill(NODE_B)?;
     wait::until_true("forced quorum", || {
@@ -135,7 +135,7 @@ fn record_data_archive(sandbox: &Sandbox, release: Release, archive: &Path) -> R
     })?;
     pair.start(NODE_B)?;
     let active = pair.wait_until_ready()?;
-    pair.configure(active, API_USER_SETTINGS)?;
+    pair.commit_settings(active, API_USER_SETTINGS)?;
     pair.wait_for_verdict(active, "protected")?;
     pair.run_cli(active, &["request", "ha", "switchover"])?
         .expect_exit(0, &[])?;
@@ -145,8 +145,8 @@ fn record_data_archive(sandbox: &Sandbox, release: Release, archive: &Path) -> R
             .iter()
             .all(|magic| files.values().any(|it| it.starts_with(*magic))))
     })?;
-    let records = pair.stored_records(Side::A)?;
-    pair.wait_for_records(&records)?;
+    let records = pair.config_history_and_events(Side::A)?;
+    pair.wait_for_stored_records(&records)?;
     pair.terminate(NODE_B)?;
     pair.terminate(NODE_A)?;
     fs::write(

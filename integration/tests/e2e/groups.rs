@@ -35,13 +35,13 @@ pub(crate) const CASES: &[Case] = &[
 const LOAD_CONNECTIONS: u32 = 30;
 const PREFERRED_NODES: [Side; 2] = [Side::A, Side::B];
 /// Probe losses tolerated on a busy machine. A real outage would lose dozens.
-const MAX_STRAY_LOSSES: u64 = 5;
+const MAX_TOLERATED_PROBE_LOSSES: u64 = 5;
 
 /// Starts a pair with each group on its preferred node, and traffic that crosses the fabric.
 fn start_active_active(sandbox: &Sandbox, advertisement_ms: u16) -> Result<(Pair, TrafficLoad)> {
     let files = PairOptions {
         advertisement_ms,
-        groups: GroupLayout::PerInterface,
+        group_layout: GroupLayout::PerInterface,
         ..PairOptions::default()
     };
     let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, files)?;
@@ -56,7 +56,7 @@ fn start_active_active(sandbox: &Sandbox, advertisement_ms: u16) -> Result<(Pair
 
 /// Waits until the node `queried` reports the LAN and WAN groups as active on the given nodes. Returns its `show ha`
 /// reply.
-fn wait_for_placement(pair: &Pair, queried: Side, [lan, wan]: [Side; 2]) -> Result<Value> {
+fn wait_for_active_nodes(pair: &Pair, queried: Side, [lan, wan]: [Side; 2]) -> Result<Value> {
     let placed = wait::until("the groups to be in their places", || {
         let view = pair.show(queried, "ha")?;
         let found = ["/groups/0/active_on", "/groups/1/active_on"].map(|at| view.pointer(at));
@@ -71,7 +71,7 @@ fn wait_for_placement(pair: &Pair, queried: Side, [lan, wan]: [Side; 2]) -> Resu
 /// "protected".
 fn wait_until_protected(pair: &Pair, places: [Side; 2]) -> Result<()> {
     for side in Side::BOTH {
-        wait_for_placement(pair, side, places)?;
+        wait_for_active_nodes(pair, side, places)?;
         pair.wait_for_verdict(side, "protected")?;
     }
     Ok(())
@@ -93,7 +93,7 @@ fn either_node_takes_over_the_sessions_of_both_groups(sandbox: &Sandbox) -> Resu
     for lost in [Side::B, Side::A] {
         pair.wait_for_replication(load.session_count())?;
         pair.power_off(lost)?;
-        wait_for_placement(&pair, lost.other(), [lost.other(); 2])?;
+        wait_for_active_nodes(&pair, lost.other(), [lost.other(); 2])?;
         load.wait_until_flowing()?;
         load.open_connections(&pair, LOAD_CONNECTIONS)?;
 
@@ -143,7 +143,7 @@ fn upload_session_moves_to_its_ingress_node_and_survives_its_failure(
     pair.network.restore(Side::A, &port)?;
     wait_until_protected(&pair, PREFERRED_NODES)?;
     pair.power_off(Side::A)?;
-    wait_for_placement(&pair, Side::B, [Side::B; 2])?;
+    wait_for_active_nodes(&pair, Side::B, [Side::B; 2])?;
     transfer_bulk(&mut client, &mut server)
 }
 
@@ -164,12 +164,12 @@ fn groups_switch_over_individually_without_loss(sandbox: &Sandbox) -> Result<()>
         .expect_success("Node a is active for wan:")?;
     wait_until_protected(&pair, [Side::B, Side::A])?;
     request(Side::A, &["maintenance"])?.expect_success("Node b took over after")?;
-    wait_for_placement(&pair, Side::B, [Side::B; 2])?;
+    wait_for_active_nodes(&pair, Side::B, [Side::B; 2])?;
 
     load.wait_until_flowing()?;
     let report = probe.stop().overall_report();
     ensure!(
-        report.sent > 0 && report.lost <= MAX_STRAY_LOSSES,
+        report.sent > 0 && report.lost <= MAX_TOLERATED_PROBE_LOSSES,
         "{report:?}"
     );
     load.stop_and_verify()
@@ -178,7 +178,7 @@ fn groups_switch_over_individually_without_loss(sandbox: &Sandbox) -> Result<()>
 fn all_groups_move_to_one_node_when_the_fabric_is_lost(sandbox: &Sandbox) -> Result<()> {
     let (pair, load) = start_active_active(sandbox, integration::VRRP_ONLY_ADVERTISEMENT_MS)?;
     pair.network.cut_ha(Side::B)?;
-    wait_for_placement(&pair, Side::A, [Side::A; 2])?;
+    wait_for_active_nodes(&pair, Side::A, [Side::A; 2])?;
     load.wait_until_flowing()?;
     wait::throughout(Duration::from_secs(3), || {
         ensure!(
@@ -204,7 +204,7 @@ fn replies_leave_through_the_peer_when_the_session_owner_has_no_link(
     load.wait_until_flowing()?;
     // Neither node has resolved the client's IPv6 address yet.
     check_bulk_transfer(&pair)?;
-    wait_for_placement(&pair, Side::B, PREFERRED_NODES)?;
+    wait_for_active_nodes(&pair, Side::B, PREFERRED_NODES)?;
 
     pair.network.restore(Side::B, &port)?;
     wait_until_protected(&pair, PREFERRED_NODES)?;
@@ -217,7 +217,7 @@ fn replies_avoid_a_link_that_silently_drops_frames(sandbox: &Sandbox) -> Result<
     let port = pair.network.node(Side::B).lan.clone();
     pair.network.cut(Side::B, &port, LinkFault::SilentDrop)?;
     load.wait_until_flowing()?;
-    wait_for_placement(&pair, Side::B, PREFERRED_NODES)?;
+    wait_for_active_nodes(&pair, Side::B, PREFERRED_NODES)?;
     load.stop_and_verify()
 }
 
@@ -247,7 +247,7 @@ fn node_without_lan_link_releases_the_wan_group_on_fabric_loss(sandbox: &Sandbox
     let port = pair.network.node(Side::B).lan.clone();
     pair.network.cut(Side::B, &port, LinkFault::CarrierLoss)?;
     pair.network.cut_ha(Side::B)?;
-    wait_for_placement(&pair, Side::A, [Side::A; 2])?;
+    wait_for_active_nodes(&pair, Side::A, [Side::A; 2])?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }

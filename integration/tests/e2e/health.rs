@@ -71,7 +71,7 @@ fn silently_dead_port_causes_failover_even_without_ha_links(sandbox: &Sandbox) -
 fn traffic_crosses_the_ha_link_if_each_node_has_a_dead_port(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load) = start_under_load(sandbox, pair_options(QuorumMode::Freeze))?;
     // The tracked gateway must not count as dead while the active node uses its peer's link.
-    pair.configure(
+    pair.commit_settings(
         active,
         &["router pair redundancy-group pair track 203.0.113.10 weight 60"],
     )?;
@@ -146,7 +146,7 @@ fn host_service_failure_causes_failover_unless_it_is_down_on_both_nodes(
     let lines = Side::BOTH.map(|it| {
         format!("router pair node {} device-interface lan network-interface lan host-service ssh access-policy lan permission allow", it.name())
     });
-    pair.configure(first, &lines.each_ref().map(String::as_str))?;
+    pair.commit_settings(first, &lines.each_ref().map(String::as_str))?;
     pair.wait_until_active(second)?;
     wait_for_failed_check(&pair, second, first, NO_LISTENER_MESSAGE)?;
     pair.wait_for_alarm(second, "host-service-down")?;

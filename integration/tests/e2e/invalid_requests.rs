@@ -52,7 +52,7 @@ const MAX_MESSAGE_BYTES: usize = types::MAX_CONFIGURATION_BYTES + 64 * 1024;
 const MAX_ERROR_BYTES: usize = 5_000;
 
 fn invalid_api_requests_are_refused_and_change_nothing(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::bootstrapped(sandbox, TANDEM_BINARY)?;
+    let mut pair = Pair::bootstrap_first_node(sandbox, TANDEM_BINARY)?;
     pair.join_second_node()?;
     let methods = operator_api_methods()?;
     let (before, written) = (ClusterSnapshot::capture(&pair)?, last_log_index(&pair)?);
@@ -224,7 +224,7 @@ impl ClusterSnapshot {
         let status: Value = serde_json::from_str(&status.text)?;
         Ok(Self {
             roles: [a?, b?],
-            cluster_status: pair.wait_until_settled()?,
+            cluster_status: pair.wait_for_settled_quorum()?,
             configuration: pair.wait_for_same_config()?,
             members: pair.member_names(Side::A)?,
             tokens: status.get("tokens").cloned().unwrap_or_default(),

@@ -15,7 +15,7 @@ use lab::link::{LinkFault, Wire};
 use lab::operator::{CommitOutcome, Operator};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
-use lab::topology::pair_witness::net;
+use lab::topology::pair_witness::ip_prefix;
 use runtime::Clock;
 use serde_json::Value;
 
@@ -115,7 +115,7 @@ fn losing_three_of_four_ha_links_affects_neither_commits_nor_traffic(
         for (side, host) in Side::BOTH.into_iter().zip([a, b]) {
             host.apply(&[NetChange::Address(
                 &device,
-                net(extra_link_address(link, side), 30),
+                ip_prefix(extra_link_address(link, side), 30),
             )])?;
         }
     }
@@ -202,7 +202,7 @@ fn ha_link_recovers_after_its_device_is_recreated(sandbox: &Sandbox) -> Result<(
     wait_for_link_states(&pair, ["up", "down"])?;
     Wire::between(a, b, "ha1")?;
     for (side, host) in Side::BOTH.into_iter().zip([a, b]) {
-        host.apply(&[NetChange::Address("ha1", net(side.ha1_address(), 30))])?;
+        host.apply(&[NetChange::Address("ha1", ip_prefix(side.ha1_address(), 30))])?;
     }
     wait_for_link_states(&pair, ["up", "up"])?;
     ensure!(pair.wait_until_ready()? == active);

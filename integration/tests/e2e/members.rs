@@ -78,7 +78,7 @@ fn node_is_removed_and_replaced_without_restarting_its_peer(sandbox: &Sandbox) -
     let (stays, goes) = (Side::A, Side::B);
     // Each node of a pair has half of the preassigned port blocks; a single node has all of them.
     let mut senders = Vec::new();
-    ensure!(used_block_parities(&pair, &mut senders)? == [true, false]);
+    ensure!(used_nat_port_block_parities(&pair, &mut senders)? == [true, false]);
     let process = pair.process_id(Member::Node(stays))?;
     let index = pair.member_id(stays, goes)?;
     pair.run_cli(stays, &["cluster", "remove", goes.name()])?
@@ -87,7 +87,7 @@ fn node_is_removed_and_replaced_without_restarting_its_peer(sandbox: &Sandbox) -
     ensure!(end.code() == Some(EXIT_REMOVED), "{end}");
     wait_until_peer_is_gone(&pair, stays)?;
     wait::until_true("the ports of both halves", || {
-        Ok(used_block_parities(&pair, &mut senders)? == [true, true])
+        Ok(used_nat_port_block_parities(&pair, &mut senders)? == [true, true])
     })?;
 
     // Join a new machine with the old name and addresses.
@@ -101,7 +101,7 @@ fn node_is_removed_and_replaced_without_restarting_its_peer(sandbox: &Sandbox) -
     );
     let seen = pair.show(stays, "ha drift")?.to_string();
     ensure!(seen.contains("programmed on b with agreed here"), "{seen}");
-    ensure!(used_block_parities(&pair, &mut senders)? == [true, false]);
+    ensure!(used_nat_port_block_parities(&pair, &mut senders)? == [true, false]);
 
     // The new member counts for the quorum, and is named when it is missing.
     pair.kill(Member::Node(goes))?;
@@ -121,7 +121,7 @@ fn joined_node_with_a_missing_device_still_votes_and_reports_it(sandbox: &Sandbo
         format!("{a}{}", b.replacen(from, to, 1))
     };
     let mistaken = |_: &str, text: &str| of_b(text, "lan0", MISSING_DEVICE);
-    let mut pair = Pair::bootstrapped_with(sandbox, TANDEM_BINARY, &mistaken)?;
+    let mut pair = Pair::bootstrap_first_node_with(sandbox, TANDEM_BINARY, &mistaken)?;
     pair.start_second_node()?;
     let lacks = format!("there is no network device '{MISSING_DEVICE}'");
     wait::until_true("b to say what it lacks", || {
@@ -164,7 +164,7 @@ fn active_role_is_recorded_after_its_cluster_generation_is_superseded(
 
     pair.heal_partition(winner, &[Lan, Wan])?;
     ensure!(pair.wait_until_ready()? == active, "the later epoch wins");
-    let together = pair.wait_until_settled()?;
+    let together = pair.wait_for_settled_quorum()?;
     ensure!(
         together.generation == (2, winner.name().into()),
         "{together:?}"
@@ -203,7 +203,7 @@ fn wait_until_peer_is_gone(pair: &Pair, left: Side) -> Result<()> {
 /// Opens UDP sessions, and returns whether their NAT ports came from even and from odd preassigned port blocks.
 ///
 /// `senders` keeps the sockets open, since a reused client port would keep its mapping.
-fn used_block_parities(pair: &Pair, senders: &mut Vec<UdpSocket>) -> Result<[bool; 2]> {
+fn used_nat_port_block_parities(pair: &Pair, senders: &mut Vec<UdpSocket>) -> Result<[bool; 2]> {
     const SAMPLE_SESSIONS: usize = 48;
     let server = sockets::bind_udp(&pair.network.server, SERVER.into())?;
     let mut seen = [false; 2];
@@ -225,7 +225,7 @@ fn used_block_parities(pair: &Pair, senders: &mut Vec<UdpSocket>) -> Result<[boo
 
 /// A ready pair, created with `cluster init` and `cluster join`.
 fn bootstrap_and_join(sandbox: &Sandbox) -> Result<Pair> {
-    let mut pair = Pair::bootstrapped(sandbox, TANDEM_BINARY)?;
+    let mut pair = Pair::bootstrap_first_node(sandbox, TANDEM_BINARY)?;
     wait_until_peer_is_gone(&pair, Side::A)?;
     pair.join_second_node()?;
     Ok(pair)

@@ -33,7 +33,7 @@ fn sessions_on_three_processors_survive_failover_and_failback(sandbox: &Sandbox)
     let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
     let mut load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
     let second = first.other();
-    wait_for_session_spread(&pair, 3, load.session_count())?;
+    wait_for_sessions_on_each_processor(&pair, 3, load.session_count())?;
 
     pair.power_off(first)?;
     pair.wait_until_active(second)?;
@@ -65,10 +65,10 @@ fn processor_count_changes_without_breaking_connections(sandbox: &Sandbox) -> Re
             "{}",
             committed.text
         );
-        wait_for_session_spread(&pair, count, load.session_count())?;
+        wait_for_sessions_on_each_processor(&pair, count, load.session_count())?;
         load.wait_until_flowing()?;
         load.open_connections(&pair, LOAD_CONNECTIONS)?;
-        wait_for_session_spread(&pair, count, load.session_count())?;
+        wait_for_sessions_on_each_processor(&pair, count, load.session_count())?;
         if count == 1 {
             let now = receive_modes(&pair, first)?;
             ensure!(now == at_first, "{now:?} instead of {at_first:?}");
@@ -96,7 +96,7 @@ fn with_processor_count(text: &str, count: usize) -> String {
 }
 
 /// Waits until each node has `count` session processors that all hold some of the `sessions`.
-fn wait_for_session_spread(pair: &Pair, count: usize, sessions: u64) -> Result<()> {
+fn wait_for_sessions_on_each_processor(pair: &Pair, count: usize, sessions: u64) -> Result<()> {
     for side in Side::BOTH {
         let what = format!("node {}'s processors to share the sessions", side.name());
         wait::until(&what, || {

@@ -11,7 +11,7 @@ use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::NetChange;
 use lab::sandbox::Sandbox;
-use lab::topology::pair_witness::{SERVER, net};
+use lab::topology::pair_witness::{SERVER, ip_prefix};
 use lab::topology::{QuorumMode, Side};
 use lab::zebra::{MockZebra, bgp_route_message, config_without_frr, encode_fpm_frames};
 use wire::fpm::Message;
@@ -44,7 +44,7 @@ fn start_with_learned_route(
     let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
     let mut zebra = connect_zebra(&pair, active)?;
     zebra.send([bgp_route_message(
-        net(REMOTE_HOST, 24),
+        ip_prefix(REMOTE_HOST, 24),
         zebra.wan_ifindex,
         SERVER.into(),
     )])?;
@@ -106,7 +106,7 @@ fn replicated_route_is_used_after_failover_until_the_hold_time_expires(
     ensure!(pair.ha_status(second)?.sessions == 1);
     let mut zebra = connect_zebra(&pair, second)?;
     zebra.send([bgp_route_message(
-        net(REMOTE_HOST, 25),
+        ip_prefix(REMOTE_HOST, 25),
         zebra.wan_ifindex,
         SERVER.into(),
     )])?;
@@ -118,11 +118,11 @@ fn replicated_route_is_used_after_failover_until_the_hold_time_expires(
 
 fn malformed_fpm_frame_closes_the_connection_but_keeps_routes(sandbox: &Sandbox) -> Result<()> {
     let (pair, active, _first) = start_with_learned_route(sandbox, QuorumMode::Witness, "")?;
-    let withdrawal = encode_fpm_frames([Message::Withdrawal(net(REMOTE_HOST, 24))]);
+    let withdrawal = encode_fpm_frames([Message::Withdrawal(ip_prefix(REMOTE_HOST, 24))]);
     for (offset, byte) in [(0, 2), (1, 2), (3, 3), (4, 200), (21, 33), (32, 1)] {
         let mut zebra = connect_zebra(&pair, active)?;
         zebra.send([bgp_route_message(
-            net(REMOTE_HOST, 24),
+            ip_prefix(REMOTE_HOST, 24),
             zebra.wan_ifindex,
             SERVER.into(),
         )])?;
@@ -179,9 +179,9 @@ fn tracked_and_recursive_static_routes_follow_gateway_reachability(
     for side in Side::BOTH {
         pair.wait_for_route(side, "198.19.0.1", "static 203.0.113.10 fresh")?;
     }
-    zebra.send([Message::Withdrawal(net(REMOTE_HOST, 24))])?;
+    zebra.send([Message::Withdrawal(ip_prefix(REMOTE_HOST, 24))])?;
     pair.wait_for_route(active.other(), "198.19.0.1", "")?;
-    let gateway = net([203, 0, 113, 20], 24);
+    let gateway = ip_prefix([203, 0, 113, 20], 24);
     pair.network
         .server
         .apply(&[NetChange::Address("wan0", gateway)])?;

@@ -11,7 +11,7 @@ use lab::harness::{Case, case};
 use lab::host::NetChange;
 use lab::link::{PortConfig, Wire};
 use lab::sandbox::Sandbox;
-use lab::topology::pair_witness::{WITNESS_ADDRESS, net};
+use lab::topology::pair_witness::{WITNESS_ADDRESS, ip_prefix};
 use lab::topology::{QuorumMode, Side};
 
 use crate::TANDEM_BINARY;
@@ -57,10 +57,10 @@ fn members_start_without_their_ha_devices(sandbox: &Sandbox) -> Result<()> {
 
     add_ha_devices(&pair)?;
     for (member, device, address) in [
-        (NODE_A, "ha0", net(Side::A.ha0_address(), 24)),
-        (NODE_A, "ha1", net(Side::A.ha1_address(), 30)),
-        (NODE_B, "ha1", net(Side::B.ha1_address(), 30)),
-        (Member::Witness, "ha0", net(WITNESS_ADDRESS, 24)),
+        (NODE_A, "ha0", ip_prefix(Side::A.ha0_address(), 24)),
+        (NODE_A, "ha1", ip_prefix(Side::A.ha1_address(), 30)),
+        (NODE_B, "ha1", ip_prefix(Side::B.ha1_address(), 30)),
+        (Member::Witness, "ha0", ip_prefix(WITNESS_ADDRESS, 24)),
     ] {
         pair.host(member)
             .apply(&[NetChange::Address(device, address)])?;

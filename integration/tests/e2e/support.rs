@@ -44,7 +44,9 @@ impl TrafficLoad {
         let mut options = TcpOptions::new((SERVER, ECHO_PORT).into(), connections);
         options.timeout = ECHO_TIMEOUT;
         let tcp = TcpTraffic::start(&pair.network.client, options, Clock::start())?;
-        wait::until_true("all connections to open", || Ok(tcp.is_settled()))?;
+        wait::until_true("all connections to open", || {
+            Ok(tcp.are_all_open_or_refused())
+        })?;
         let report = tcp.report();
         ensure!(report.opened == u64::from(connections), "{report:?}");
         self.tcp.push(tcp);
@@ -108,7 +110,7 @@ impl TrafficLoad {
     }
 }
 
-/// Settings for [`Pair::configure`] that add a user with a secret.
+/// Settings for [`Pair::commit_settings`] that add a user with a secret.
 pub(crate) const API_USER_SETTINGS: &[&str] = &[
     "access-management role reading capability config-read",
     "access-management user reader role reading",

@@ -22,7 +22,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(second_router_recovers_sessions_from_the_hub_after_failover).slow(),
     case!(downloads_move_to_the_second_svr_path_when_the_first_fails),
     case!(packet_duplication_loses_no_datagram_when_a_path_fails).exclusive(),
-    case!(peer_that_loses_sessions_or_lacks_health_check_support_is_reported).slow(),
+    case!(svr_peer_that_loses_sessions_or_lacks_health_checks_is_reported).slow(),
 ];
 
 fn start_with_recovery_mode(sandbox: &Sandbox, recovery_mode: &'static str) -> Result<SvrSites> {
@@ -62,7 +62,7 @@ fn svr_traffic_passes_and_survives_a_takeover_without_session_recovery(
     for (client_end, server_end) in &mut connections {
         sockets::transfer_bulk(client_end, server_end)?;
     }
-    peers.wait_for_paths(["up"; 3])?;
+    peers.wait_for_path_states(["up"; 3])?;
     let since = peers.hub_metric("metadata", "removed")? - before
         + peers.hub_metric(RECOVERY_METRIC_FAMILY, "peer-restarts")?;
     ensure!(
@@ -83,7 +83,7 @@ fn session_recovery_keeps_downloads_alive_when_the_hub_loses_its_state(
     for mode in ["packet-based", "inactivity-based"] {
         let mut peers = start_with_recovery_mode(sandbox, mode)?;
         let mut downloads = peers.start_downloads(DOWNLOAD_COUNT.into())?;
-        peers.hub.wipe()?;
+        peers.hub.kill_and_delete_data()?;
         downloads.send_blocks()?;
         peers.hub.start()?;
         downloads.verify_blocks()?;
@@ -98,7 +98,7 @@ fn without_session_recovery_downloads_stall_when_the_hub_loses_its_state(
 ) -> Result<()> {
     let mut peers = start_with_recovery_mode(sandbox, "disabled")?;
     let mut downloads = peers.start_downloads(DOWNLOAD_COUNT.into())?;
-    peers.hub.wipe()?;
+    peers.hub.kill_and_delete_data()?;
     peers.hub.start()?;
     wait::until("a new connection", || {
         Ok(Some(peers.connect(FILE_SERVER.into())?))
@@ -137,7 +137,7 @@ fn downloads_move_to_the_second_svr_path_when_the_first_fails(sandbox: &Sandbox)
         .cut(&peers.branch.network.server)?;
     downloads.send_blocks()?;
     downloads.verify_blocks()?;
-    peers.wait_for_paths(["down", "down", "up"])?;
+    peers.wait_for_path_states(["down", "down", "up"])?;
     let moved = peers.hub_metric("metadata", "moved")?;
     ensure!(moved >= f64::from(DOWNLOAD_COUNT), "{moved}");
     Ok(())
@@ -165,17 +165,17 @@ fn packet_duplication_loses_no_datagram_when_a_path_fails(sandbox: &Sandbox) -> 
         .first_path_link
         .cut(&peers.branch.network.server)?;
     talk(100)?;
-    peers.wait_for_paths(["down", "down", "up"])?;
+    peers.wait_for_path_states(["down", "down", "up"])?;
     talk(100)
 }
 
-fn peer_that_loses_sessions_or_lacks_health_check_support_is_reported(
+fn svr_peer_that_loses_sessions_or_lacks_health_checks_is_reported(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let mut peers = start_with_recovery_mode(sandbox, "packet-based")?;
     let _downloads = peers.start_downloads(3)?;
     for times in 1..=3 {
-        peers.hub.wipe()?;
+        peers.hub.kill_and_delete_data()?;
         peers.hub.start()?;
         wait::until_true("an event", || {
             let events = peers

@@ -44,7 +44,7 @@ pub(crate) const CASES: &[Case] = &[
 const DRILL_ARGS: [&str; 5] = ["request", "ha", "drill", "--loss-limit", "85"];
 const SWITCHOVER_ARGS: [&str; 3] = ["request", "ha", "switchover"];
 /// Probe losses tolerated on a busy machine. A real outage would lose dozens.
-const MAX_STRAY_LOSSES: u64 = 5;
+const MAX_TOLERATED_PROBE_LOSSES: u64 = 5;
 /// The number of switchovers, in alternating directions.
 const SWITCHOVER_COUNT: usize = 6;
 const LOAD_CONNECTIONS: u32 = 50;
@@ -67,7 +67,7 @@ fn expect_no_probe_loss(probe: UdpProbe) -> Result<()> {
     })?;
     let report = probe.stop().report_between(0, end);
     ensure!(
-        report.sent > 0 && report.lost <= MAX_STRAY_LOSSES,
+        report.sent > 0 && report.lost <= MAX_TOLERATED_PROBE_LOSSES,
         "{report:?}"
     );
     Ok(())

@@ -14,7 +14,7 @@ use lab::host::NetChange;
 use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
-use lab::topology::pair_witness::{SERVER, SERVER_V6, net};
+use lab::topology::pair_witness::{SERVER, SERVER_V6, ip_prefix};
 use lab::traffic::BfdSpeaker;
 use runtime::Clock;
 use serde_json::Value;
@@ -174,8 +174,8 @@ fn loss_of_a_tracked_host_behind_the_gateway_causes_a_failover(sandbox: &Sandbox
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     pair.network.server.apply(&[
         NetChange::Up("lo"),
-        NetChange::Address("lo", net(REMOTE_HOST, 32)),
-        NetChange::Address("lo", net(REMOTE_HOST_V6, 128)),
+        NetChange::Address("lo", ip_prefix(REMOTE_HOST, 32)),
+        NetChange::Address("lo", ip_prefix(REMOTE_HOST_V6, 128)),
     ])?;
     let track = "config authority router pair redundancy-group pair track";
     let text = format!(
@@ -190,7 +190,7 @@ fn loss_of_a_tracked_host_behind_the_gateway_causes_a_failover(sandbox: &Sandbox
     pair.expect_no_failover(active, Duration::from_secs(3))?;
 
     pair.network.server.apply(&[NetChange::Route {
-        to: net(active.wan_address(), 32),
+        to: ip_prefix(active.wan_address(), 32),
         via: UNUSED_ADDRESS.into(),
     }])?;
     pair.wait_until_active(active.other())?;

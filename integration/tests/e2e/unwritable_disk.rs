@@ -81,7 +81,7 @@ fn check_read_only_start(sandbox: &Sandbox, store: &str) -> Result<()> {
     pair.kill(NODE_A)?;
     pair.kill(NODE_B)?;
     let read_only = TestFileSystem::read_only(&disk.path)?;
-    let load = check_forwards_without_vote(&mut pair, READ_ONLY_MESSAGE)?;
+    let load = check_forwarding_as_non_voter(&mut pair, READ_ONLY_MESSAGE)?;
     drop(read_only);
     check_recovery(&mut pair, &load, "repaired")?;
     load.stop_and_verify()
@@ -93,7 +93,7 @@ fn check_full_disk_start(sandbox: &Sandbox, store: &str) -> Result<()> {
     pair.kill(NODE_B)?;
     std::fs::remove_file(disk.path.join("reserve"))?;
     disk.fill()?;
-    let load = check_forwards_without_vote(&mut pair, "no room for the store")?;
+    let load = check_forwarding_as_non_voter(&mut pair, "no room for the store")?;
     disk.free_space()?;
     check_recovery(&mut pair, &load, "repaired")?;
     load.stop_and_verify()
@@ -101,7 +101,7 @@ fn check_full_disk_start(sandbox: &Sandbox, store: &str) -> Result<()> {
 
 /// Starts node a on its faulty disk and then node b. Checks that node a forwards and reports `fault`, but that no Raft
 /// leader is elected.
-fn check_forwards_without_vote(pair: &mut Pair, fault: &str) -> Result<TrafficLoad> {
+fn check_forwarding_as_non_voter(pair: &mut Pair, fault: &str) -> Result<TrafficLoad> {
     pair.start(NODE_A)?;
     let active = pair.wait_until_active(Side::A);
     pair.check_running()?;

@@ -54,17 +54,17 @@ pub(crate) const CASES: &[Case] = &[
     .slow(),
     Case::new(
         "upgrade_completes_if_node_a_is_killed_during_finalization",
-        |it| check_kill_during_finalize(it, Member::Node(Side::A)),
+        |it| check_kill_during_upgrade_finalize(it, Member::Node(Side::A)),
     )
     .slow(),
     Case::new(
         "upgrade_completes_if_node_b_is_killed_during_finalization",
-        |it| check_kill_during_finalize(it, Member::Node(Side::B)),
+        |it| check_kill_during_upgrade_finalize(it, Member::Node(Side::B)),
     )
     .slow(),
     Case::new(
         "upgrade_completes_if_the_witness_is_killed_during_finalization",
-        |it| check_kill_during_finalize(it, Member::Witness),
+        |it| check_kill_during_upgrade_finalize(it, Member::Witness),
     )
     .slow(),
 ];
@@ -114,7 +114,7 @@ fn check_rolling_upgrade(
     restart_with_binary(&mut pair, Member::Node(second), TANDEM_BINARY, &mut load)?;
     expect_finalize_blocked_by(&pair, second, release, Member::Node(first))?;
     switch_over(&mut pair, first, &mut load)?;
-    pair.configure(second, &["tenant mixed-builds"])?;
+    pair.commit_settings(second, &["tenant mixed-builds"])?;
     commit_version_15_setting(&pair, second, release)?;
 
     // Roll back, onto the store that the new build has written.
@@ -126,7 +126,7 @@ fn check_rolling_upgrade(
         &mut load,
     )?;
     switch_over(&mut pair, first, &mut load)?;
-    let records = pair.stored_records(second)?;
+    let records = pair.config_history_and_events(second)?;
 
     restart_with_binary(&mut pair, Member::Node(first), TANDEM_BINARY, &mut load)?;
     switch_over(&mut pair, second, &mut load)?;
@@ -158,7 +158,7 @@ fn check_rolling_upgrade(
 /// Checks that both nodes can rotate their certificates at each step of an upgrade from `release` and of a rollback.
 fn check_certificate_rotation(sandbox: &Sandbox, release: Release) -> Result<()> {
     let old = release.binary_path()?;
-    let mut pair = Pair::bootstrapped(sandbox, &old)?;
+    let mut pair = Pair::bootstrap_first_node(sandbox, &old)?;
     pair.join_second_node()?;
     let mut load = TrafficLoad::start(&pair, 5)?;
     for (side, program) in [
@@ -178,10 +178,10 @@ fn check_certificate_rotation(sandbox: &Sandbox, release: Release) -> Result<()>
 
 /// Kills `victim` as soon as any member stores the new cluster version, and checks that the upgrade can still be
 /// finalized.
-fn check_kill_during_finalize(sandbox: &Sandbox, victim: Member) -> Result<()> {
+fn check_kill_during_upgrade_finalize(sandbox: &Sandbox, victim: Member) -> Result<()> {
     let (mut pair, active, mut load) =
         start_pair_on_release(sandbox, FIRST_RELEASE, QuorumMode::Witness)?;
-    let records = pair.stored_records(active)?;
+    let records = pair.config_history_and_events(active)?;
     for member in Member::ALL {
         restart_with_binary(&mut pair, member, TANDEM_BINARY, &mut load)?;
     }
@@ -251,8 +251,8 @@ fn start_pair_on_release(
             ..PairOptions::default()
         },
     )?;
-    pair.configure(active, API_USER_SETTINGS)?;
-    pair.use_program(TANDEM_BINARY);
+    pair.commit_settings(active, API_USER_SETTINGS)?;
+    pair.set_executable(TANDEM_BINARY);
     let load = TrafficLoad::start(&pair, 20)?;
     pair.wait_for_replication(load.session_count())?;
     Ok((pair, active, load))
@@ -305,7 +305,7 @@ pub(crate) fn check_cold_start(
     pair.wait_until_ready()?;
     pair.expect_no_quarantine()?;
     pair.wait_for_version(ClusterVersion::NEWEST)?;
-    pair.wait_for_records(records)
+    pair.wait_for_stored_records(records)
 }
 
 fn metric_samples(pair: &Pair, side: Side) -> Result<Vec<Value>> {

@@ -15,7 +15,7 @@ use lab::link::{LinkFault, PortConfig};
 use lab::sandbox::Sandbox;
 use lab::topology::GroupLayout;
 use lab::topology::Side;
-use lab::topology::pair_witness::{SERVER, default_prefix, net};
+use lab::topology::pair_witness::{SERVER, default_prefix, ip_prefix};
 use serde_json::Value;
 
 use crate::TANDEM_BINARY;
@@ -90,7 +90,7 @@ fn commit_on_both_nodes(pair: &Pair, lines: &str) -> Result<()> {
 }
 
 /// Waits until exactly `count` virtual routers in `show vrrp` on `side` satisfy `matches`.
-fn wait_for_routers(
+fn wait_for_virtual_routers(
     pair: &Pair,
     side: Side,
     count: usize,
@@ -129,20 +129,20 @@ fn vrrp_settings_and_group_members_change_without_a_failover(sandbox: &Sandbox) 
         D lan vrrp advertisement-interval 1000
         D wan vrrp advertisement-interval 1000",
     )?;
-    wait_for_routers(&pair, standby, 4, |it| {
+    wait_for_virtual_routers(&pair, standby, 4, |it| {
         is_backup_with_adverts(it)
             && u64_field(it, "vrid") == 20
             && u64_field(it, "interval_ms") == 1_000
     })?;
-    wait_for_routers(&pair, Side::A, 4, |it| {
+    wait_for_virtual_routers(&pair, Side::A, 4, |it| {
         u64_field(it, "priority_effective") == 100
     })?;
     load.wait_until_flowing()?;
     commit_on_both_nodes(&pair, &format!("{DMZ_CONFIG}\nG pair member @ dmz"))?;
-    wait_for_routers(&pair, standby, 6, is_backup_with_adverts)?;
+    wait_for_virtual_routers(&pair, standby, 6, is_backup_with_adverts)?;
     commit_on_both_nodes(&pair, "delete D dmz\ndelete G pair member @ dmz")?;
     for side in Side::BOTH {
-        wait_for_routers(&pair, side, 4, |_| true)?;
+        wait_for_virtual_routers(&pair, side, 4, |_| true)?;
     }
     ensure!(
         pair.wait_until_ready()? == active && takeover_count(&pair)? == before,
@@ -165,7 +165,7 @@ fn uplink_without_per_node_addresses_fails_over_with_its_group(sandbox: &Sandbox
     let load = TrafficLoad::start(&pair, 10)?;
     // Long enough for missing advertisements to fail a check.
     pair.expect_no_failover(active, Duration::from_secs(3))?;
-    wait_for_routers(&pair, active, 1, |it| {
+    wait_for_virtual_routers(&pair, active, 1, |it| {
         string_field(it, "device") == "wan0" && u64_field(it, "adverts_sent") == 0
     })?;
     wait::until_true("the verdict", || {
@@ -187,7 +187,7 @@ fn vrrp_on_one_tagged_vlan_fails_over_all_200_vlans(sandbox: &Sandbox) -> Result
     let trunk = Trunk::new(&pair.network.switch, "lan", &[200])?;
     let host = trunk.host(&pair.network.switch, "tagged", 200)?;
     host.apply(&[
-        NetChange::Address("lan0", net(Ipv4Addr::new(198, 19, 200, 100), 24)),
+        NetChange::Address("lan0", ip_prefix(Ipv4Addr::new(198, 19, 200, 100), 24)),
         NetChange::Route {
             to: default_prefix(),
             via: [198, 19, 200, 1].into(),
@@ -206,7 +206,7 @@ fn vrrp_on_one_tagged_vlan_fails_over_all_200_vlans(sandbox: &Sandbox) -> Result
             .to_owned(),
     );
     commit_on_both_nodes(&pair, &lines.join("\n"))?;
-    wait_for_routers(&pair, active.other(), 1, |it| {
+    wait_for_virtual_routers(&pair, active.other(), 1, |it| {
         is_backup_with_adverts(it) && string_field(it, "interface") == "v7"
     })?;
     wait::until("the tracked host and BFD", || {
@@ -236,7 +236,7 @@ fn interface_moves_between_redundancy_groups_without_a_failover(sandbox: &Sandbo
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            groups: GroupLayout::PerInterface,
+            group_layout: GroupLayout::PerInterface,
             ..PairOptions::default()
         },
     )?;
@@ -244,7 +244,7 @@ fn interface_moves_between_redundancy_groups_without_a_failover(sandbox: &Sandbo
         pair.start(member)?;
     }
     for (side, device) in [(Side::B, "lan0"), (Side::A, "wan0")] {
-        wait_for_routers(&pair, side, 2, |it| {
+        wait_for_virtual_routers(&pair, side, 2, |it| {
             is_backup_with_adverts(it) && string_field(it, "device") == device
         })?;
     }
@@ -257,9 +257,9 @@ fn interface_moves_between_redundancy_groups_without_a_failover(sandbox: &Sandbo
             "{DMZ_CONFIG}\nG lan member @ dmz\nD lan vrrp priority 100\nD wan vrrp priority 100"
         ),
     )?;
-    wait_for_routers(&pair, Side::B, 2, on_dmz)?;
+    wait_for_virtual_routers(&pair, Side::B, 2, on_dmz)?;
     commit_on_both_nodes(&pair, "delete G lan member @ dmz\nG wan member @ dmz")?;
-    wait_for_routers(&pair, Side::A, 2, on_dmz)?;
+    wait_for_virtual_routers(&pair, Side::A, 2, on_dmz)?;
     load.wait_until_flowing()?;
     ensure!(takeover_count(&pair)? == before, "a role has moved");
     load.stop_and_verify()

@@ -15,7 +15,7 @@ use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(commands_suggested_by_doctor_repair_device_faults),
-    case!(doctor_warns_of_open_interfaces_until_the_sysctl_file_is_applied),
+    case!(doctor_warns_of_kernel_ip_on_ports_until_the_sysctl_file_is_applied),
     case!(each_host_fault_is_reported_with_a_fix),
     case!(a_running_pair_reports_a_blocked_virtual_mac),
 ];
@@ -140,15 +140,15 @@ fn commands_suggested_by_doctor_repair_device_faults(sandbox: &Sandbox) -> Resul
     Ok(())
 }
 
-fn doctor_warns_of_open_interfaces_until_the_sysctl_file_is_applied(
+fn doctor_warns_of_kernel_ip_on_ports_until_the_sysctl_file_is_applied(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    const OPEN_NOW_FINDING: &str = "warning closed-ports lan0 is open";
-    const OPEN_AT_BOOT_FINDING: &str = "warning closed-ports open from boot";
+    const KERNEL_IP_ENABLED_FINDING: &str = "warning closed-ports lan0 is open";
+    const KERNEL_IP_AT_BOOT_FINDING: &str = "warning closed-ports open from boot";
     let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let before = doctor_report(&pair, "")?;
-    suggested_fix(&before, OPEN_NOW_FINDING)?;
-    ensure!(suggested_fix(&before, OPEN_AT_BOOT_FINDING)?.starts_with("start the node"));
+    suggested_fix(&before, KERNEL_IP_ENABLED_FINDING)?;
+    ensure!(suggested_fix(&before, KERNEL_IP_AT_BOOT_FINDING)?.starts_with("start the node"));
 
     for member in Member::ALL {
         pair.start(member)?;
@@ -156,9 +156,9 @@ fn doctor_warns_of_open_interfaces_until_the_sysctl_file_is_applied(
     pair.wait_until_ready()?;
     pair.terminate(Member::Node(Side::A))?;
     let rebooted = doctor_report(&pair, "sysctl -qw net.ipv6.conf.lan0.disable_ipv6=0")?;
-    suggested_fix(&rebooted, OPEN_NOW_FINDING)?;
-    let link =
-        suggested_fix(&rebooted, OPEN_AT_BOOT_FINDING)?.replace("/etc/sysctl.d", "/run/sysctl.d");
+    suggested_fix(&rebooted, KERNEL_IP_ENABLED_FINDING)?;
+    let link = suggested_fix(&rebooted, KERNEL_IP_AT_BOOT_FINDING)?
+        .replace("/etc/sysctl.d", "/run/sysctl.d");
     let boot = format!("mkdir /run/sysctl.d; {link}; sysctl -qp /run/sysctl.d/99-tandem.conf");
     suggested_fix(&doctor_report(&pair, &boot)?, "ok closed-ports").map(drop)
 }

@@ -148,7 +148,7 @@ impl FirewallComparison {
     /// A dropped probe causes no timeout: always-allowed marker probes follow it and show that the router has processed
     /// it.
     fn send_and_compare(&mut self, probes: Vec<Probe>) -> Result<()> {
-        let markers = self.probes.marker_probes();
+        let markers = self.probes.always_allowed_probes();
         for hosts in [&self.linux, &self.tandem] {
             hosts.send(&probes)?;
             hosts.send(&markers)?;

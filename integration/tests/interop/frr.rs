@@ -12,7 +12,7 @@ use lab::host::NetChange;
 use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
-use lab::topology::pair_witness::{SERVER, SERVER_V6, net};
+use lab::topology::pair_witness::{SERVER, SERVER_V6, ip_prefix};
 use serde_json::Value;
 
 use crate::TANDEM_BINARY;
@@ -44,9 +44,9 @@ fn bfd_sessions_with_frr_come_up_over_ipv4_and_ipv6(sandbox: &Sandbox) -> Result
     let server = &pair.network.server;
     server.apply(&[
         NetChange::Up("lo"),
-        NetChange::Address("lo", net(REMOTE_HOST, 32)),
+        NetChange::Address("lo", ip_prefix(REMOTE_HOST, 32)),
     ])?;
-    server.apply(&[NetChange::Address("lo", net(REMOTE_HOST_V6, 128))])?;
+    server.apply(&[NetChange::Address("lo", ip_prefix(REMOTE_HOST_V6, 128))])?;
     // With BFD configured, tracking must not depend on ping.
     server.set_sysctl("ipv4.icmp_echo_ignore_all", "1")?;
     let gateway = Frr::start(server, pair.directory(), "bfdd", &bfdd_config()?)?;

@@ -104,9 +104,9 @@ fn check_archive_opens(sandbox: &Sandbox, archive: &Path) -> Result<()> {
         pair.start_with_clock_offset(Member::Node(side), offset_s)?;
         wait_for_leases(&pair, side, &expected.leases)?;
     }
-    pair.wait_until_settled()?;
+    pair.wait_for_settled_quorum()?;
     pair.expect_no_quarantine()?;
-    pair.wait_for_records(&expected.records)?;
+    pair.wait_for_stored_records(&expected.records)?;
     let active = pair.wait_until_ready()?;
     pair.run_cli(active, &["cluster", "rotate"])?
         .expect_exit(0, &[])
@@ -133,7 +133,7 @@ fn check_backup_restores(sandbox: &Sandbox, archive: &Path) -> Result<()> {
         pair.start(member)?;
     }
     ensure!(pair.wait_for_same_config()? == expected.configuration);
-    pair.wait_until_settled().map(drop)
+    pair.wait_for_settled_quorum().map(drop)
 }
 
 fn freshly_recorded_files_and_backup_of_release_dae33d6f_are_usable(
@@ -154,11 +154,11 @@ fn record_data_archive(sandbox: &Sandbox, program: &str, archive: &Path) -> Resu
     CliOutput::from(output).expect_exit(0, &[])?;
     let site = fs::read_to_string(file)?;
     let edit = |name: &str, text: &str| if name == "site.conf" { &site } else { text }.to_owned();
-    let mut pair = Pair::bootstrapped_with(sandbox, program, &edit)?;
+    let mut pair = Pair::bootstrap_first_node_with(sandbox, program, &edit)?;
     let range = "--dhcp-range=203.0.113.50,203.0.113.50,12h";
     let _provider = start_dnsmasq(&pair.network.server, pair.directory(), range)?;
     pair.join_second_node()?;
-    pair.configure(Side::A, &["tenant second-revision"])?;
+    pair.commit_settings(Side::A, &["tenant second-revision"])?;
     for name in ["desk", "printer"] {
         let host = Host::new(name)?;
         pair.network
@@ -172,8 +172,11 @@ fn record_data_archive(sandbox: &Sandbox, program: &str, archive: &Path) -> Resu
         "{leases:?}"
     );
     wait_for_leases(&pair, Side::B, &leases)?;
-    let (configuration, records) = (pair.running_config(Side::A)?, pair.stored_records(Side::A)?);
-    pair.wait_for_records(&records)?;
+    let (configuration, records) = (
+        pair.running_config(Side::A)?,
+        pair.config_history_and_events(Side::A)?,
+    );
+    pair.wait_for_stored_records(&records)?;
     for member in [Side::B, Side::A].map(Member::Node) {
         pair.terminate(member)?;
         // Paths become relative to node.toml.

@@ -178,7 +178,7 @@ fn start_pair_for_script(
         quorum_mode,
         lines,
     )?;
-    pair.use_program(&binary_under_test());
+    pair.set_executable(&binary_under_test());
     pair.terminate(Member::Node(Side::A))?;
     pair.start(Member::Node(Side::A))?;
     pair.wait_until_ready()?;

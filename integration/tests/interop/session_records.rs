@@ -109,7 +109,7 @@ fn syslog_field(record: &str, key: &str) -> Result<String> {
 
 fn enable_collectors(pair: &Pair, active: Side, lines: &str) -> Result<()> {
     pair.wait_for_version(types::ClusterVersion::NEWEST)?;
-    pair.configure(active, &lines.lines().collect::<Vec<_>>())?;
+    pair.commit_settings(active, &lines.lines().collect::<Vec<_>>())?;
     for side in Side::BOTH {
         wait::until("the collectors", || {
             pair.show_list(side, "sessions records", "collectors")
@@ -121,7 +121,7 @@ fn enable_collectors(pair: &Pair, active: Side, lines: &str) -> Result<()> {
 
 fn session_records_map_nat_ports_to_clients_across_a_failover(sandbox: &Sandbox) -> Result<()> {
     let settings = "service secret address 203.0.113.20";
-    let (mut pair, active) = Pair::with_settings(sandbox, TANDEM_BINARY, settings)?;
+    let (mut pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, settings)?;
     let syslog = start_collector(&pair, 514, read_syslog_line)?;
     let otlp = start_collector(&pair, 4318, read_http_body)?;
     start_collector(&pair, 4739, read_syslog_line)?;
@@ -146,7 +146,7 @@ fn session_records_map_nat_ports_to_clients_across_a_failover(sandbox: &Sandbox)
         syslog_field(&start, "id=")?,
         syslog_field(&start, "start=")?,
     );
-    check_start_and_denial(&syslog, &otlp, &id)?;
+    check_start_and_denial_records(&syslog, &otlp, &id)?;
 
     pair.wait_for_replication(2)?;
     pair.power_off(active)?;
@@ -231,7 +231,7 @@ const SESSION_COUNT: u16 = 16_000;
 fn dead_collectors_do_not_delay_traffic_and_lost_records_are_counted(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (pair, active) = Pair::with_settings(sandbox, TANDEM_BINARY, "")?;
+    let (pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, "")?;
     // Two collectors accept connections and never read, three have closed ports, and one works.
     let _stalled = pair
         .network
@@ -304,7 +304,7 @@ fn open_sessions(pair: &Pair) -> Result<()> {
     Ok(())
 }
 
-fn check_start_and_denial(
+fn check_start_and_denial_records(
     syslog: &ReceivedRecords,
     otlp: &ReceivedRecords,
     id: &str,
@@ -326,7 +326,7 @@ fn check_start_and_denial(
 }
 
 fn shorten_timeouts(pair: &Pair, side: Side) -> Result<()> {
-    pair.configure(
+    pair.commit_settings(
         side,
         &[
             "router pair sessions tcp-time-wait-timeout 1000",

@@ -96,7 +96,7 @@ fn run_seeded_schedule<const OFFSET: u64>(sandbox: &Sandbox) -> Result<()> {
     let faults = env_u64_or("TANDEM_SITE_FAULTS", 5)?;
     let schedule = Schedule::generate(seed, faults.try_into()?)?;
     println!("seed {seed}");
-    SiteRun::perform(sandbox, schedule.site, |run| schedule.rounds.iter().try_for_each(|it| run.run_round(it)))
+    SiteRun::build_and_run(sandbox, schedule.site, |run| schedule.rounds.iter().try_for_each(|it| run.run_round(it)))
         .with_context(|| format!("seed {seed} failed (repeat it with TANDEM_SEED={seed} TANDEM_SITE_FAULTS={faults} and site::seeded_0)"))
 }
 

@@ -222,14 +222,14 @@ fn check_failover_and_hub_restart(mut peers: SvrSites) -> Result<()> {
     downloads.send_blocks()?;
     downloads.verify_blocks()?;
     sockets::transfer_bulk(&mut near, &mut far)?;
-    peers.wait_for_paths(["up"; 3])?;
+    peers.wait_for_path_states(["up"; 3])?;
 
-    peers.hub.wipe()?;
+    peers.hub.kill_and_delete_data()?;
     downloads.send_blocks()?;
     peers.hub.start()?;
     downloads.verify_blocks()?;
     sockets::transfer_bulk(&mut near, &mut far)?;
-    peers.wait_for_paths(["up"; 3])?;
+    peers.wait_for_path_states(["up"; 3])?;
 
     capture_final_datagram(
         &capture,

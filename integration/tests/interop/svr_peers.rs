@@ -117,9 +117,9 @@ fn downloads_behind_nat_survive_a_takeover_and_hub_state_loss(sandbox: &Sandbox)
     peers.fail_over()?;
     downloads.send_blocks()?;
     downloads.verify_blocks()?;
-    peers.wait_for_paths(["up"; 3])?;
+    peers.wait_for_path_states(["up"; 3])?;
 
-    peers.hub.wipe()?;
+    peers.hub.kill_and_delete_data()?;
     downloads.send_blocks()?;
     peers.hub.start()?;
     downloads.verify_blocks()?;

@@ -40,7 +40,7 @@ fn start_with_clock_offsets(
     program: &str,
     offsets_s: [i64; 2],
 ) -> Result<(Pair, Side)> {
-    let mut pair = Pair::bootstrapped(sandbox, program)?;
+    let mut pair = Pair::bootstrap_first_node(sandbox, program)?;
     pair.join_second_node()?;
     let active = reboot_with_offsets(&mut pair, offsets_s)?;
     Ok((pair, active))
@@ -65,7 +65,7 @@ fn rotate_certificates(pair: &Pair) -> Result<()> {
 fn check_postdated_certificates(sandbox: &Sandbox, program: &str) -> Result<()> {
     let (mut pair, _) = start_with_clock_offsets(sandbox, program, [SECONDS_PER_YEAR / 2; 2])?;
     rotate_certificates(&pair)?;
-    pair.use_program(TANDEM_BINARY);
+    pair.set_executable(TANDEM_BINARY);
     let active = reboot_with_offsets(&mut pair, [0; 2])?;
     pair.wait_for_verdict(active, "protected")?;
     // The replacements expire before the postdated certificates in the member list.

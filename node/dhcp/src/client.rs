@@ -51,9 +51,9 @@ pub(crate) enum ReplyOutcome {
 pub(crate) struct Client {
     pub(crate) mac: MacAddr,
     /// Why the client rejected the last offer.
-    pub(crate) refusal: Option<OfferError>,
+    pub(crate) last_offer_error: Option<OfferError>,
     /// The lease that a server last granted or refused to this client.
-    pub(crate) last_result: Option<Lease>,
+    pub(crate) last_granted_or_refused: Option<Lease>,
     started_ms: u64,
     id: Vec<u8>,
     state: ClientState,
@@ -68,8 +68,8 @@ impl Client {
     pub(crate) fn new(mac: MacAddr, client_id: Vec<u8>, now_ms: u64) -> Self {
         Self {
             mac,
-            refusal: None,
-            last_result: None,
+            last_offer_error: None,
+            last_granted_or_refused: None,
             started_ms: now_ms,
             id: client_id,
             state: ClientState::Verifying,
@@ -91,7 +91,7 @@ impl Client {
     }
 
     /// Whether the node may still use the address of `lease`.
-    pub(crate) fn may_use(&self, lease: &Lease, now_ms: u64) -> bool {
+    pub(crate) fn may_use_lease(&self, lease: &Lease, now_ms: u64) -> bool {
         self.is_lease_valid(lease, EXPIRED_LEASE_HOLD_MS, now_ms)
     }
 
@@ -201,7 +201,7 @@ impl Client {
         }
         let lease = Lease::from_reply(reply, from, self.sent_ms)
             .and_then(|it| it.check_overlap(subnets).map(|()| it));
-        self.refusal = lease.as_ref().err().copied();
+        self.last_offer_error = lease.as_ref().err().copied();
         match lease {
             Err(_) => ReplyOutcome::Ignored,
             Ok(lease) if is_answer => {

@@ -32,7 +32,8 @@ impl IncomingMessage {
         let payload = frame.get(start..)?.get(..payload_len.into())?;
         let IpAddr::V4(src) = ip.src else { return None };
         let message = Message::parse(payload)?;
-        let is_host = message.chaddr != MacAddr::ZERO && !message.chaddr.is_group();
+        let is_host =
+            message.chaddr != MacAddr::ZERO && !message.chaddr.is_multicast_or_broadcast();
         is_host.then_some(Self {
             src_mac: ip.src_mac,
             src,

@@ -54,14 +54,14 @@ impl SavedTimers {
             .filter(|it| *it < MAX_PLAUSIBLE_SPAN_MS)
             .unwrap_or(0);
         let before = |ms| Now {
-            ms: now.ms.saturating_sub(ms),
+            monotonic_ms: now.monotonic_ms.saturating_sub(ms),
             ..now
         };
         self.server_leases
-            .restore_timers(durable.server_timers(), before(certain_ms));
+            .restore_timers(durable.server_lease_timers(), before(certain_ms));
         let likely = before(certain_ms.max(wall_ms));
         self.client_leases
-            .restore_timers(durable.client_timers(), likely);
+            .restore_timers(durable.client_lease_timers(), likely);
     }
 }
 
@@ -73,8 +73,8 @@ pub(crate) fn encode(
     let timers = SavedTimers {
         unix_ms: now.unix_ms,
         uptime,
-        server_leases: RemainingTimes::from_timers(durable.server_timers(), now.ms),
-        client_leases: RemainingTimes::from_timers(durable.client_timers(), now.ms),
+        server_leases: RemainingTimes::from_timers(durable.server_lease_timers(), now.monotonic_ms),
+        client_leases: RemainingTimes::from_timers(durable.client_lease_timers(), now.monotonic_ms),
     };
     let mut bytes = postcard::to_extend(&(durable, timers), [MAGIC, &[FORMAT_VERSION]].concat())
         .map_err(io::Error::other)?;
@@ -152,7 +152,7 @@ mod tests {
             name: "a".into(),
         };
         table.grant(LEASED_ADDRESS, &host, now, lease_ms);
-        table.unsaved().unwrap().clone()
+        table.unsaved_leases().unwrap().clone()
     }
 
     fn decoded_expiry_ms(bytes: &[u8], now: Now, uptime: Option<Uptime>) -> u64 {
@@ -197,7 +197,7 @@ mod tests {
             decoded_expiry_ms(
                 &bytes,
                 Now {
-                    ms: 100,
+                    monotonic_ms: 100,
                     unix_ms: 2
                 },
                 None
@@ -217,7 +217,10 @@ mod tests {
         let then = Now::at(1 << 40);
         let bytes = encode(&mut table_with_one_lease(then, 900), then, uptime("a", 100)).unwrap();
         for unix_ms in [0, then.unix_ms + 3_600_000, 1 << 41] {
-            let now = Now { ms: 5_000, unix_ms };
+            let now = Now {
+                monotonic_ms: 5_000,
+                unix_ms,
+            };
             assert_eq!(decoded_expiry_ms(&bytes, now, uptime("a", 300)), 5_700);
             assert_eq!(decoded_expiry_ms(&bytes, now, uptime("b", 300)), 5_900);
         }

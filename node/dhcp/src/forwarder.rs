@@ -16,7 +16,7 @@ use tokio::process::Command;
 use types::Instant;
 
 use self::health::{DnsmasqHealth, Failure};
-pub use self::link::query_source;
+pub use self::link::query_source_address;
 use self::link::{DnsmasqLink, HOSTS_DIRECTORY};
 use crate::network::DnsNetwork;
 use crate::plan::Plan;
@@ -84,7 +84,7 @@ impl<N: DnsNetwork> Actor for Forwarder<N> {
     async fn receive(&mut self) -> Option<ForwarderMessage> {
         let link = async {
             match &mut self.instance {
-                Some(instance) => instance.link.forward_until_answer().await,
+                Some(instance) => instance.link.forward_until_health_answer().await,
                 None => std::future::pending().await,
             }
         };
@@ -163,7 +163,7 @@ impl<N: DnsNetwork> Forwarder<N> {
     /// Starts, restarts or stops dnsmasq to match `plan`. New addresses and names need no restart.
     async fn reconcile(&mut self, plan: &Plan) {
         let (wanted, mut addresses) = (dnsmasq_config(plan), plan.dns_addresses());
-        addresses.extend(plan.resolvers.iter().copied().map(query_source));
+        addresses.extend(plan.resolvers.iter().copied().map(query_source_address));
         let is_outdated = |it: &mut DnsmasqInstance<_>| {
             Some(&it.configuration) != wanted.as_ref() || !it.link.addresses.is_subset(&addresses)
         };
@@ -224,7 +224,7 @@ impl<N: DnsNetwork> Forwarder<N> {
             return;
         };
         // A flood can displace the query from dnsmasq's socket, so replies to clients since the first attempt count too.
-        if instance.link.traffic.take_has_replied() && instance.health_queries > 0 {
+        if instance.link.traffic.take_has_answered_client() && instance.health_queries > 0 {
             self.record_health_answer(now);
         } else if instance.health_queries == MAX_HEALTH_QUERIES {
             self.kill_and_restart(Failure::Unresponsive, "does not answer".to_owned());
@@ -246,7 +246,7 @@ impl<N: DnsNetwork> Forwarder<N> {
     /// Passes the upstream resolvers' answers since the last check to their monitor, and sends the probes that are due.
     async fn check_resolvers(&mut self, plan: &Plan) {
         self.resolver_check_at = Some(self.clock.next_tick(CHECK_INTERVAL));
-        let shared = &plan.shared_forwarders;
+        let shared = &plan.shared_dns_interfaces;
         let is_active = shared.is_empty() || shared.iter().any(|it| self.network.is_active(*it));
         self.can_reach_resolvers = is_active && self.health.fault.is_none();
         let mut link = self.instance.as_mut().map(|it| &mut it.link);
@@ -255,7 +255,7 @@ impl<N: DnsNetwork> Forwarder<N> {
             let answers = link.as_mut().map(|it| it.traffic.take_answers());
             let answers = answers.unwrap_or_default();
             let (resolvers, can_reach) = (&plan.resolvers, self.can_reach_resolvers);
-            let due = self.monitor.finish_round(resolvers, can_reach, answers);
+            let due = self.monitor.finish_check(resolvers, can_reach, answers);
             if let Some(link) = link {
                 link.probe_resolvers(due).await;
             }
@@ -263,7 +263,7 @@ impl<N: DnsNetwork> Forwarder<N> {
     }
 
     fn kill_and_restart(&mut self, failure: Failure, why: String) {
-        self.daemon.fail(why);
+        self.daemon.kill_and_schedule_restart(why);
         self.record_failure(failure);
     }
 
@@ -289,9 +289,9 @@ fn dnsmasq_config(plan: &Plan) -> Option<String> {
     .map(str::to_owned)
     .to_vec();
     lines.push(format!("hostsdir={HOSTS_DIRECTORY}"));
-    let server = |ip: &IpAddr| format!("server={ip}@{}", query_source(*ip));
+    let server = |ip: &IpAddr| format!("server={ip}@{}", query_source_address(*ip));
     lines.extend(plan.resolvers.iter().map(server));
-    (!plan.forwarders.is_empty()).then(|| lines.join("\n") + "\n")
+    (!plan.dns_listen_addresses.is_empty()).then(|| lines.join("\n") + "\n")
 }
 
 /// Writes dnsmasq's configuration in the namespace, and returns its command line.

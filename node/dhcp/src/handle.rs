@@ -56,7 +56,7 @@ pub fn start(
     let (plan, outputs) = (network.rebuild_plan(&[]), Outputs::default());
     let now = Now::read(clock);
     let store = LeaseStore::open(settings.lease_file, settings.is_new_router, &plan, now);
-    outputs.plan.send_shared(plan);
+    outputs.plan.send_arc(plan);
     let (calls, queue) = mailbox(CALL_QUEUE_CAPACITY);
     let is_replicating = store.replication.subscribe();
     let service = DhcpActor::new(network, store, queue, outputs.clone(), clock);
@@ -86,14 +86,14 @@ impl Handle {
         self.is_replicating.clone()
     }
 
-    /// Saves the lease table, and returns the next message for the peer. [`Handle::finish_exchange`] must follow.
-    pub async fn next_update(&self) -> Option<LeaseUpdate> {
+    /// Saves the lease table, and returns the next message for the peer. [`Handle::finish_peer_exchange`] must follow.
+    pub async fn next_update_for_peer(&self) -> Option<LeaseUpdate> {
         self.call(Call::NextUpdate).await
     }
 
     /// Reports the peer's acknowledgement of the last lease update, or `None` for a failed or unreachable peer. Returns
     /// whether the peer is up to date.
-    pub async fn finish_exchange(&self, answer: Option<Acknowledgement>) -> bool {
+    pub async fn finish_peer_exchange(&self, answer: Option<Acknowledgement>) -> bool {
         self.call(|reply| Call::FinishExchange(answer, reply)).await == Some(true)
     }
 
@@ -134,7 +134,7 @@ impl Handle {
     }
 
     /// Returns a receiver that wakes when the state of the DNS forwarder changes.
-    pub fn dns_changes(&self) -> watch::Receiver<impl Send + Sync + use<>> {
+    pub fn dns_status_changes(&self) -> watch::Receiver<impl Send + Sync + use<>> {
         self.dns_status.clone()
     }
 

@@ -32,10 +32,10 @@ mod table;
 mod time;
 
 pub use client::Lease;
-pub use forwarder::query_source;
+pub use forwarder::query_source_address;
 pub use handle::{Handle, Leases, Settings, start};
 pub use network::{DnsNetwork, DnsPort, Input, Network};
 pub use plan::Plan;
-pub use resolvers::DnsTraffic;
+pub use resolvers::DnsTrafficObserver;
 pub use status::{ClientStatus, Counters, Fault, GrantedLease, Status};
 pub use table::{Acknowledgement, LeaseUpdate};

@@ -9,7 +9,7 @@ use types::{DropReason, Giid, MacAddr};
 use wire::arp::HostAddresses;
 
 use crate::plan::Plan;
-use crate::resolvers::DnsTraffic;
+use crate::resolvers::DnsTrafficObserver;
 
 /// An event that the DHCP actor receives from the rest of the node.
 pub enum Input {
@@ -57,5 +57,8 @@ pub trait DnsNetwork: Clone + Send + 'static {
 /// The connection between the data plane and dnsmasq's namespace.
 pub trait DnsPort: Send + 'static {
     /// Forwards DNS packets in both directions until an error occurs, and records each in `traffic`. Cancel safe.
-    fn forward(&mut self, traffic: &mut DnsTraffic) -> impl Future<Output = io::Error> + Send;
+    fn forward(
+        &mut self,
+        traffic: &mut DnsTrafficObserver,
+    ) -> impl Future<Output = io::Error> + Send;
 }

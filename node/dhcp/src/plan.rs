@@ -20,7 +20,7 @@ pub struct Plan {
     /// The client identifier of each DHCP client.
     pub clients: BTreeMap<Giid, Vec<u8>>,
     /// The addresses of each interface with a DNS forwarder.
-    pub forwarders: BTreeMap<Giid, Vec<IpAddr>>,
+    pub dns_listen_addresses: BTreeMap<Giid, Vec<IpAddr>>,
     /// Upstream resolvers.
     pub resolvers: Vec<IpAddr>,
     pub(crate) pool_share: PoolShare,
@@ -30,7 +30,7 @@ pub struct Plan {
     pub(crate) served_subnets: Vec<Ipv4Net>,
     pub(crate) subnets: Vec<Ipv4Net>,
     /// The interfaces with a DNS forwarder that follow the active role.
-    pub(crate) shared_forwarders: Vec<Giid>,
+    pub(crate) shared_dns_interfaces: Vec<Giid>,
     interface_names: BTreeMap<Giid, Name>,
 }
 
@@ -61,7 +61,7 @@ impl Plan {
             for interface in &device.network_interfaces {
                 plan.add_interface(interface);
                 if interface.dns_forwarder && device.is_shared() {
-                    plan.shared_forwarders.push(interface.giid);
+                    plan.shared_dns_interfaces.push(interface.giid);
                 }
                 if interface.dhcp == Dhcp::Client {
                     // Both nodes must send the same identifier, even from different MAC addresses.
@@ -84,7 +84,7 @@ impl Plan {
             let is_global =
                 |ip: &IpAddr| !matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
             let ips = addresses.clone().map(|it| it.ip).filter(is_global);
-            self.forwarders.insert(giid, ips.collect());
+            self.dns_listen_addresses.insert(giid, ips.collect());
         }
         match &interface.dhcp {
             Dhcp::Client => return,
@@ -104,7 +104,7 @@ impl Plan {
                 } else {
                     upstream.collect()
                 };
-                let options = &mut server.options.servers;
+                let options = &mut server.options.address_lists;
                 options.entry(option::DOMAIN_SERVER).or_insert(resolvers);
                 options.entry(option::ROUTER).or_insert(own);
                 self.servers.insert(giid, server);
@@ -125,6 +125,10 @@ impl Plan {
 
     /// All addresses on which the DNS forwarder answers.
     pub fn dns_addresses(&self) -> BTreeSet<IpAddr> {
-        self.forwarders.values().flatten().copied().collect()
+        self.dns_listen_addresses
+            .values()
+            .flatten()
+            .copied()
+            .collect()
     }
 }

@@ -43,12 +43,12 @@ impl FinishedProbe {
 
 /// The running and finished ARP probes: at most one of each per pool address.
 #[derive(Default)]
-pub(crate) struct Probes {
+pub(crate) struct ArpProbes {
     running: BTreeMap<Ipv4Addr, RunningProbe>,
     finished: BTreeMap<Ipv4Addr, FinishedProbe>,
 }
 
-impl Probes {
+impl ArpProbes {
     pub(crate) fn start(&mut self, interface: Giid, address: Ipv4Addr) {
         self.running.entry(address).or_insert(RunningProbe {
             interface,

@@ -12,7 +12,7 @@ const MAX_HOPS: u8 = 16;
 
 /// A copy of `request` for each server, to be routed. Requests of other agents are not relayed,
 /// because a host could name any subnet in `giaddr`.
-pub(crate) fn to_servers(relay: &DhcpRelay, request: &Message) -> Vec<OutgoingMessage> {
+pub(crate) fn relay_to_servers(relay: &DhcpRelay, request: &Message) -> Vec<OutgoingMessage> {
     if request.hops > MAX_HOPS || !request.giaddr.is_unspecified() {
         return Vec::new();
     }
@@ -29,7 +29,7 @@ pub(crate) fn to_servers(relay: &DhcpRelay, request: &Message) -> Vec<OutgoingMe
 }
 
 /// Builds the reply for the client from a server's `reply`; `None` unless a configured server sent it to this agent.
-pub(crate) fn to_client(
+pub(crate) fn relay_to_client(
     relay: &DhcpRelay,
     src: Ipv4Addr,
     reply: &Message,
@@ -52,16 +52,16 @@ mod tests {
             servers: vec![one, two],
         };
         let request = Message::new(MessageType::DISCOVER, 1, MacAddr([2; 6]));
-        let sent = to_servers(&relay, &request);
+        let sent = relay_to_servers(&relay, &request);
         assert_eq!(
             sent.iter()
                 .map(|it| (it.dst.1, it.message.giaddr))
                 .collect::<Vec<_>>(),
             [(one, address), (two, address)]
         );
-        assert!(to_servers(&relay, &sent[0].message).is_empty());
+        assert!(relay_to_servers(&relay, &sent[0].message).is_empty());
         assert!(
-            to_servers(
+            relay_to_servers(
                 &relay,
                 &Message {
                     hops: 255,
@@ -74,7 +74,7 @@ mod tests {
             giaddr: address,
             ..Message::new(MessageType::OFFER, 1, MacAddr([2; 6]))
         };
-        assert!(to_client(&relay, two, &reply).is_some());
-        assert!(to_client(&relay, other, &reply).is_none());
+        assert!(relay_to_client(&relay, two, &reply).is_some());
+        assert!(relay_to_client(&relay, other, &reply).is_none());
     }
 }

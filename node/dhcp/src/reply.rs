@@ -70,7 +70,7 @@ fn add_parameters(
             reply.set(code, value);
         }
     };
-    for (code, addresses) in &options.servers {
+    for (code, addresses) in &options.address_lists {
         offer(*code, addresses.iter().flat_map(Ipv4Addr::octets).collect());
     }
     if let Some(name) = &options.domain_name {
@@ -90,7 +90,7 @@ fn add_parameters(
 /// The value of option 121 (RFC 3442). It includes the default route, because a client that uses it ignores option 3.
 fn classless_routes(options: &DhcpOptions) -> Vec<u8> {
     let mut routes = options.routes.clone();
-    let gateways = options.servers.get(&option::ROUTER);
+    let gateways = options.address_lists.get(&option::ROUTER);
     let gateway = gateways.and_then(|it| it.first());
     if let Some(gateway) = gateway.filter(|_| !routes.is_empty()) {
         routes.entry(Ipv4Net::default()).or_insert(*gateway);

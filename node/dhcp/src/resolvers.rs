@@ -14,8 +14,8 @@ const NOERROR: u8 = 0;
 const NXDOMAIN: u8 = 3;
 
 /// The number of one-second checks without an answer from an upstream resolver before one is probed.
-const ROUNDS_BEFORE_PROBE: u64 = 4;
-const ROUNDS_BEFORE_FAULT: u64 = 8;
+const SILENT_CHECKS_BEFORE_PROBE: u64 = 4;
+const SILENT_CHECKS_BEFORE_FAULT: u64 = 8;
 
 /// Builds a recursive DNS query for `question` with a random ID (RFC 1035 §4.1).
 pub(crate) fn build_query(question: &[u8]) -> Vec<u8> {
@@ -34,12 +34,12 @@ pub(crate) struct ResolverAnswers {
 
 /// Observes the frames between the data plane and the DNS forwarder.
 #[derive(Debug, Default)]
-pub struct DnsTraffic {
+pub struct DnsTrafficObserver {
     answers: ResolverAnswers,
     has_replied: bool,
 }
 
-impl DnsTraffic {
+impl DnsTrafficObserver {
     /// Inspects a frame sent to the forwarder, and records it if it is an upstream resolver's answer.
     pub fn observe_inbound(&mut self, frame: &[u8]) {
         match parse_response(frame) {
@@ -62,7 +62,7 @@ impl DnsTraffic {
     }
 
     /// Whether the forwarder has answered a client since the last call.
-    pub(crate) fn take_has_replied(&mut self) -> bool {
+    pub(crate) fn take_has_answered_client(&mut self) -> bool {
         std::mem::take(&mut self.has_replied)
     }
 }
@@ -94,7 +94,7 @@ pub(crate) struct ResolverMonitor {
 impl ResolverMonitor {
     /// Processes the `answers` since the last check, and returns the resolvers to probe. `can_reach` is false
     /// on a standby, which probes none.
-    pub(crate) fn finish_round(
+    pub(crate) fn finish_check(
         &mut self,
         resolvers: &[IpAddr],
         can_reach: bool,
@@ -118,9 +118,9 @@ impl ResolverMonitor {
         }
         self.unanswered_rounds += 1;
         match (self.unanswered_rounds, self.last_responder) {
-            (..ROUNDS_BEFORE_PROBE, Some(_)) => Vec::new(),
-            (ROUNDS_BEFORE_PROBE, Some(preferred)) => vec![preferred],
-            (rounds @ ROUNDS_BEFORE_FAULT.., _) if rounds % 2 == 1 => Vec::new(),
+            (..SILENT_CHECKS_BEFORE_PROBE, Some(_)) => Vec::new(),
+            (SILENT_CHECKS_BEFORE_PROBE, Some(preferred)) => vec![preferred],
+            (rounds @ SILENT_CHECKS_BEFORE_FAULT.., _) if rounds % 2 == 1 => Vec::new(),
             _ => resolvers.to_vec(),
         }
     }
@@ -134,11 +134,11 @@ impl ResolverMonitor {
     pub(crate) fn fault(&self) -> Option<String> {
         if self.resolvers.is_empty() {
             // The delay covers the start of the node, which applies the stored lease.
-            return (self.unanswered_rounds >= ROUNDS_BEFORE_PROBE).then(|| {
+            return (self.unanswered_rounds >= SILENT_CHECKS_BEFORE_PROBE).then(|| {
                 "the DNS forwarder has no resolver: no dns server is set, and no DHCP lease has named one".to_owned()
             });
         }
-        (self.unanswered_rounds >= ROUNDS_BEFORE_FAULT).then(|| {
+        (self.unanswered_rounds >= SILENT_CHECKS_BEFORE_FAULT).then(|| {
             let names: Vec<_> = self.resolvers.iter().map(ToString::to_string).collect();
             format!("no DNS resolver answers: {}", names.join(", "))
         })
@@ -171,12 +171,12 @@ mod tests {
     /// Runs `rounds` checks of the monitor, in which one resolver answers probes with the response code `code`. Returns
     /// the number of probes.
     fn run_rounds(
-        (monitor, traffic): &mut (ResolverMonitor, DnsTraffic),
+        (monitor, traffic): &mut (ResolverMonitor, DnsTrafficObserver),
         rounds: u64,
         code: Option<u8>,
     ) -> usize {
         let round = |_| {
-            let probed = monitor.finish_round(&RESOLVERS, true, traffic.take_answers());
+            let probed = monitor.finish_check(&RESOLVERS, true, traffic.take_answers());
             if let Some(code) = code.filter(|_| probed.contains(&LIVE_RESOLVER.into())) {
                 let mut message = build_query(ROOT_QUESTION);
                 message[2..4].copy_from_slice(&[0x81, code]);
@@ -189,11 +189,11 @@ mod tests {
 
     #[test]
     fn resolver_that_stops_answering_or_starts_refusing_probes_raises_a_fault() {
-        let mut it = (ResolverMonitor::default(), DnsTraffic::default());
+        let mut it = (ResolverMonitor::default(), DnsTrafficObserver::default());
         assert_eq!(run_rounds(&mut it, 100, Some(RCODE_REFUSED)), 21);
         assert!(it.0.fault().is_none());
         for failure in [None, Some(RCODE_REFUSED)] {
-            run_rounds(&mut it, ROUNDS_BEFORE_FAULT + 1, failure);
+            run_rounds(&mut it, SILENT_CHECKS_BEFORE_FAULT + 1, failure);
             assert!(it.0.fault().is_some());
             run_rounds(&mut it, 3, Some(NOERROR));
             assert!(it.0.fault().is_none());
@@ -206,7 +206,7 @@ mod tests {
             let mut monitor = ResolverMonitor::default();
             assert!((0..20).all(|_| {
                 monitor
-                    .finish_round(resolvers, false, ResolverAnswers::default())
+                    .finish_check(resolvers, false, ResolverAnswers::default())
                     .is_empty()
             }));
             assert_eq!(monitor.fault().is_some(), resolvers.is_empty());

@@ -10,7 +10,7 @@ use config::valid::{DhcpHost, DhcpServer};
 use types::MacAddr;
 use wire::dhcp::{Message, MessageType, option};
 
-use crate::probe::{ProbeResponder, Probes};
+use crate::probe::{ArpProbes, ProbeResponder};
 use crate::table::{Availability, Binding, Host, LeaseTable};
 use crate::time::Now;
 
@@ -43,7 +43,7 @@ pub(crate) struct ClientRequest<'a> {
     host: Host,
     /// The client's static address, unless another host still has a lease on it.
     static_address: Option<Ipv4Addr>,
-    probes: &'a Probes,
+    probes: &'a ArpProbes,
     now: Now,
 }
 
@@ -54,7 +54,7 @@ impl<'a> ClientRequest<'a> {
         server: &'a DhcpServer,
         message: &'a Message,
         table: &LeaseTable,
-        probes: &'a Probes,
+        probes: &'a ArpProbes,
         now: Now,
     ) -> Option<Self> {
         let id = message.get(option::CLIENT_ID).filter(|id| !id.is_empty());
@@ -74,7 +74,9 @@ impl<'a> ClientRequest<'a> {
         if let Some((address, assignment)) =
             assignments.find(|(_, it)| matches_host(&it.host, &host))
         {
-            let holder = table.get(*address).filter(|it| it.is_live(now.ms));
+            let holder = table
+                .get(*address)
+                .filter(|it| it.is_live(now.monotonic_ms));
             if holder.is_none_or(|it| matches_host(&assignment.host, &it.host)) {
                 static_address = Some(*address);
                 // A boot loader and its operating system share a MAC address but not an identifier.
@@ -93,13 +95,13 @@ impl<'a> ClientRequest<'a> {
 
     /// The address and client that the peer must assign before [`ClientRequest::decide`] can grant this request; `None`
     /// if the peer is not needed.
-    pub(crate) fn required_claim(&self, table: &LeaseTable) -> Option<(Ipv4Addr, Host)> {
+    pub(crate) fn address_needed_from_peer(&self, table: &LeaseTable) -> Option<(Ipv4Addr, Host)> {
         let is_request = self.message.kind() == Some(MessageType::REQUEST);
         let address = self.requested_address();
         (is_request
             && table.is_synchronized
             && !self.needs_probe(table, address)
-            && self.availability(table, address) == Availability::Unknown)
+            && self.address_availability(table, address) == Availability::Unknown)
             .then(|| (address, self.host.clone()))
     }
 
@@ -125,18 +127,18 @@ impl<'a> ClientRequest<'a> {
     }
 
     fn offer(&self, table: &LeaseTable, offers: &mut Offers) -> Decision {
-        offers.retain(|_, (_, at_ms)| self.now.ms < *at_ms + OFFER_HOLD_MS);
+        offers.retain(|_, (_, at_ms)| self.now.monotonic_ms < *at_ms + OFFER_HOLD_MS);
         let own = offers.extract_if(.., |_, (id, _)| *id == self.host.id);
         let offered = own.last().map(|(address, _)| address);
         let choose = || self.choose_address(table, offers, offered);
         let Some(address) = self.static_address.or_else(choose) else {
-            return if table.awaits_peer(self.now.ms) {
+            return if table.awaits_peer_table(self.now.monotonic_ms) {
                 Decision::Ignore
             } else {
                 Decision::PoolExhausted
             };
         };
-        offers.insert(address, (self.host.id.clone(), self.now.ms));
+        offers.insert(address, (self.host.id.clone(), self.now.monotonic_ms));
         if self.needs_probe(table, address) {
             Decision::Probe(address)
         } else {
@@ -146,9 +148,9 @@ impl<'a> ClientRequest<'a> {
 
     fn acknowledge(&self, table: &mut LeaseTable, address: Ipv4Addr) -> Decision {
         let is_renewal = !self.message.ciaddr.is_unspecified();
-        let is_adopted = table.may_adopt_addresses(self.now.ms)
+        let is_adopted = table.may_lease_peer_addresses_in_use(self.now.monotonic_ms)
             && self.probe_responder(address) == Some(ProbeResponder::Client);
-        match self.availability(table, address) {
+        match self.address_availability(table, address) {
             Availability::Taken => Decision::Nak,
             Availability::Assigned | Availability::Free | Availability::Unknown
                 if self.needs_probe(table, address) =>
@@ -157,7 +159,7 @@ impl<'a> ClientRequest<'a> {
             }
             Availability::Unknown if !is_adopted => {
                 // The peer may have granted this lease, so the client keeps it until it expires.
-                if is_renewal || table.awaits_peer(self.now.ms) {
+                if is_renewal || table.awaits_peer_table(self.now.monotonic_ms) {
                     Decision::Ignore
                 } else {
                     Decision::Nak
@@ -172,13 +174,14 @@ impl<'a> ClientRequest<'a> {
     }
 
     fn probe_responder(&self, address: Ipv4Addr) -> Option<ProbeResponder> {
-        self.probes.responder(address, self.host.mac, self.now.ms)
+        self.probes
+            .responder(address, self.host.mac, self.now.monotonic_ms)
     }
 
     /// Whether the client is entitled to `address`, even if another host uses it.
     fn is_entitled_to(&self, table: &LeaseTable, address: Ipv4Addr) -> bool {
         self.static_address == Some(address)
-            || table.is_held_by(address, &self.host.id, self.now.ms)
+            || table.is_held_by(address, &self.host.id, self.now.monotonic_ms)
     }
 
     fn needs_probe(&self, table: &LeaseTable, address: Ipv4Addr) -> bool {
@@ -190,7 +193,7 @@ impl<'a> ClientRequest<'a> {
         requested.unwrap_or(self.message.ciaddr)
     }
 
-    fn availability(&self, table: &LeaseTable, address: Ipv4Addr) -> Availability {
+    fn address_availability(&self, table: &LeaseTable, address: Ipv4Addr) -> Availability {
         match self.static_address {
             Some(fixed) if fixed == address => Availability::Assigned,
             None if self.probe_responder(address) == Some(ProbeResponder::OtherHost)
@@ -199,7 +202,7 @@ impl<'a> ClientRequest<'a> {
                 Availability::Taken
             }
             None if self.server.is_dynamic(address) => {
-                table.availability(address, &self.host.id, self.now.ms)
+                table.availability(address, &self.host.id, self.now.monotonic_ms)
             }
             Some(_) | None => Availability::Taken,
         }
@@ -213,8 +216,13 @@ impl<'a> ClientRequest<'a> {
         offers: &Offers,
         offered: Option<Ipv4Addr>,
     ) -> Option<Ipv4Addr> {
-        let is_usable =
-            |address: &Ipv4Addr| can_offer(table, self.availability(table, *address), self.now.ms);
+        let is_usable = |address: &Ipv4Addr| {
+            can_offer(
+                table,
+                self.address_availability(table, *address),
+                self.now.monotonic_ms,
+            )
+        };
         let had_conflict = |address: &Ipv4Addr| self.probes.had_conflict(*address, self.host.mac);
         let known = || table.in_subnet(self.server.address);
         let own = known().filter(|(address, it)| {
@@ -228,8 +236,8 @@ impl<'a> ClientRequest<'a> {
             |it: &Ipv4Addr| !offers.contains_key(it) && !had_conflict(it) && is_usable(it);
         let mut unused = all().filter(|it| table.get(*it).is_none() && is_preferred(it));
         // Pools fill from the start, so unknown leases of sleeping hosts are least likely at the end.
-        let from_end =
-            table.is_incomplete(self.now.ms) || self.probes.has_unknown_host(self.server.address);
+        let from_end = table.is_incomplete(self.now.monotonic_ms)
+            || self.probes.has_unknown_host(self.server.address);
         let age = |it: &Ipv4Addr| {
             let offered_ms = offers.get(it).map(|(_, at_ms)| *at_ms);
             let ends_ms = table.get(*it).map(Binding::ends_ms);
@@ -253,7 +261,7 @@ impl<'a> ClientRequest<'a> {
 pub(crate) fn has_free_address(
     server: &DhcpServer,
     table: &LeaseTable,
-    probes: &Probes,
+    probes: &ArpProbes,
     now_ms: u64,
 ) -> bool {
     let mut all = server.pools.iter().flat_map(|pool| pool.range.clone());
@@ -267,7 +275,7 @@ pub(crate) fn has_free_address(
 fn can_offer(table: &LeaseTable, availability: Availability, now_ms: u64) -> bool {
     match availability {
         Availability::Assigned | Availability::Free => true,
-        Availability::Unknown => table.is_synchronized && !table.awaits_peer(now_ms),
+        Availability::Unknown => table.is_synchronized && !table.awaits_peer_table(now_ms),
         Availability::Taken => false,
     }
 }

@@ -52,7 +52,7 @@ pub(crate) enum ServiceMessage {
 }
 
 /// A DHCP request or reply that is deferred until a disk write or an exchange with the peer completes.
-pub(crate) enum Deferred {
+pub(crate) enum DeferredMessage {
     /// A client's request for an address that the peer node owns, and must assign first.
     Claim(Box<ReceivedRequest>),
     Ack(Box<HeldAck>),
@@ -121,12 +121,12 @@ impl<N: Network> Actor for DhcpActor<N> {
         }
         let now = self.context.now();
         for parked in self.context.store.poll_disk(disk_result, now) {
-            self.resume(parked);
+            self.resume_deferred(parked);
         }
         let Context { status, store, .. } = &mut self.context;
         let replicates = *store.replication.get();
         status.is_synchronized = replicates.then_some(store.table.is_synchronized);
-        status.is_table_incomplete = store.table.is_incomplete(now.ms);
+        status.is_table_incomplete = store.table.is_incomplete(now.monotonic_ms);
         status.write_error.clone_from(&store.write_error);
         self.outputs.status.send_if_changed(status.clone());
     }
@@ -135,7 +135,7 @@ impl<N: Network> Actor for DhcpActor<N> {
 impl<N: Network> DhcpActor<N> {
     pub(crate) fn new(
         network: N,
-        store: LeaseStore<Deferred>,
+        store: LeaseStore<DeferredMessage>,
         calls: Mailbox<Call>,
         outputs: Outputs,
         clock: Clock,
@@ -162,29 +162,29 @@ impl<N: Network> DhcpActor<N> {
         let resolvers = self.outputs.last_resolvers.get();
         context.plan = context.network.rebuild_plan(&resolvers);
         if context.plan != self.outputs.plan.get() {
-            self.outputs.plan.send_shared(context.plan.clone());
+            self.outputs.plan.send_arc(context.plan.clone());
         }
         let released = context.store.apply_plan(&context.plan);
-        self.resume_after_exchange(released);
+        self.resume_after_peer_exchange(released);
     }
 
     fn tick(&mut self) {
         self.tick_at = self.context.clock.next_tick(TICK_INTERVAL);
         self.poll_clients();
-        self.servers.clear_exhausted(&mut self.context);
+        self.servers.clear_pool_exhausted_faults(&mut self.context);
         let now = self.context.now();
         let Context { plan, store, .. } = &mut self.context;
         let is_served = |ip| plan.served_subnets.iter().any(|it| it.contains(&ip));
-        store.table.prune(is_served, now.ms);
+        store.table.prune(is_served, now.monotonic_ms);
         if plan.uses_leases
-            && (now.ms >= self.timers_saved_at.ms + TIMER_SAVE_INTERVAL_MS
-                || now.has_stepped_since(self.timers_saved_at))
+            && (now.monotonic_ms >= self.timers_saved_at.monotonic_ms + TIMER_SAVE_INTERVAL_MS
+                || now.wall_clock_stepped_since(self.timers_saved_at))
         {
             store.table.set_saved(false);
             self.timers_saved_at = now;
         }
         store.save(None);
-        if !plan.forwarders.is_empty() {
+        if !plan.dns_listen_addresses.is_empty() {
             let hosts =
                 forwarder::hosts_file(plan, status::granted_leases(plan, &store.table, now));
             self.outputs.hosts_file.send_if_changed(hosts);
@@ -232,19 +232,19 @@ impl<N: Network> DhcpActor<N> {
         let Context { plan, store, .. } = &mut self.context;
         match call {
             Call::NextUpdate(reply) => {
-                let update = store.start_exchange(now);
-                store.save(Some(Deferred::Update(update, reply)));
+                let update = store.start_peer_exchange(now);
+                store.save(Some(DeferredMessage::Update(update, reply)));
             }
             Call::FinishExchange(answer, reply) => {
-                let (is_up_to_date, released) = store.finish_exchange(answer, now);
+                let (is_up_to_date, released) = store.finish_peer_exchange(answer, now);
                 let _may_be_gone = reply.send(is_up_to_date);
-                self.resume_after_exchange(released);
+                self.resume_after_peer_exchange(released);
             }
             Call::MergeUpdate(update, reply) => {
                 if store.waiter_count() < 2 * MAX_DEFERRED_REPLIES
                     && let Some(answer) = store.table.receive_update(&update, now)
                 {
-                    store.save(Some(Deferred::PeerAck(answer, reply)));
+                    store.save(Some(DeferredMessage::PeerAck(answer, reply)));
                     self.poll_clients();
                 }
             }
@@ -255,25 +255,25 @@ impl<N: Network> DhcpActor<N> {
     }
 
     /// Resumes the work that waited for an exchange with the peer. An ACK then still waits for the local disk write.
-    fn resume_after_exchange(&mut self, released: Vec<Deferred>) {
+    fn resume_after_peer_exchange(&mut self, released: Vec<DeferredMessage>) {
         for parked in released {
-            if matches!(parked, Deferred::Claim(_)) {
-                self.resume(parked);
+            if matches!(parked, DeferredMessage::Claim(_)) {
+                self.resume_deferred(parked);
             } else {
                 self.context.store.save(Some(parked));
             }
         }
     }
 
-    fn resume(&mut self, parked: Deferred) {
+    fn resume_deferred(&mut self, parked: DeferredMessage) {
         match parked {
-            Deferred::Claim(request) => {
+            DeferredMessage::Claim(request) => {
                 self.servers
                     .process_request(&mut self.context, *request, false);
             }
-            Deferred::Ack(ack) => ack.send(&mut self.context),
-            Deferred::Update(update, reply) => drop(reply.send(update)),
-            Deferred::PeerAck(answer, reply) => drop(reply.send(answer)),
+            DeferredMessage::Ack(ack) => ack.send(&mut self.context),
+            DeferredMessage::Update(update, reply) => drop(reply.send(update)),
+            DeferredMessage::PeerAck(answer, reply) => drop(reply.send(answer)),
         }
     }
 }
@@ -287,13 +287,14 @@ fn relay_message(
     let (relays, message) = (&context.plan.relays, &incoming.message);
     if message.is_reply {
         let mut agents = relays.iter();
-        let found = agents
-            .find_map(|(giid, it)| Some((*giid, relay::to_client(it, incoming.src, message)?)));
+        let found = agents.find_map(|(giid, it)| {
+            Some((*giid, relay::relay_to_client(it, incoming.src, message)?))
+        });
         let relayed = found.map(|(giid, reply)| context.send(giid, &reply));
         return relayed.is_some();
     }
     let agent = relays.get(&interface);
-    let requests = agent.map_or_else(Vec::new, |it| relay::to_servers(it, message));
+    let requests = agent.map_or_else(Vec::new, |it| relay::relay_to_servers(it, message));
     let mac = MacAddr::PUNT_INTERFACE;
     for frame in requests.iter().filter_map(|it| it.to_frame(mac)) {
         context.network.route(&frame);

@@ -128,7 +128,7 @@ pub(crate) fn granted_leases(plan: &Plan, table: &LeaseTable, now: Now) -> Vec<G
     let mut leases = Vec::new();
     for (interface, server) in &plan.servers {
         let bindings = table.in_subnet(server.address);
-        let current = bindings.filter(|(_, it)| it.ends_ms() > now.ms);
+        let current = bindings.filter(|(_, it)| it.ends_ms() > now.monotonic_ms);
         leases.extend(current.map(|(address, it)| GrantedLease {
             interface: *interface,
             address,

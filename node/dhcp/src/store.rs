@@ -75,18 +75,18 @@ impl<T> LeaseStore<T> {
         if let Some(seconds) = plan.servers.values().map(|it| it.lease_seconds).max() {
             let lease_ms = u64::from(seconds) * 1_000 + LEASE_GRACE_MS;
             match &error {
-                None if file::may_be_outdated(&path) => table.mark_outdated(now, lease_ms),
+                None if file::may_be_outdated(&path) => table.mark_file_outdated(now, lease_ms),
                 None => {}
                 Some(error) if is_new && error.kind() == io::ErrorKind::NotFound => {
-                    table.mark_new(now, lease_ms);
+                    table.mark_router_new(now, lease_ms);
                 }
                 Some(error) => {
                     tracing::warn!(%error, file = %path.display(), "cannot read the DHCP leases");
-                    table.mark_incomplete(now, lease_ms);
+                    table.mark_file_lost(now, lease_ms);
                 }
             }
         }
-        table.set_share(plan.pool_share);
+        table.set_pool_share(plan.pool_share);
         Self {
             table,
             write_error: None,
@@ -105,13 +105,13 @@ impl<T> LeaseStore<T> {
     /// Applies the pool share and replication setting of `plan`. Unless the peer is still synchronized, returns the
     /// items that waited for it.
     pub(crate) fn apply_plan(&mut self, plan: &Plan) -> Vec<T> {
-        self.table.set_share(plan.pool_share);
+        self.table.set_pool_share(plan.pool_share);
         let replicates = plan.uses_leases && plan.pool_share != PoolShare::All;
         self.replication.send_if_changed(replicates);
         if self.table.is_synchronized && replicates {
             return Vec::new();
         }
-        self.abandon_peer()
+        self.stop_waiting_for_peer()
     }
 
     pub(crate) fn waiter_count(&self) -> usize {
@@ -124,9 +124,9 @@ impl<T> LeaseStore<T> {
         self.is_save_requested = true;
     }
 
-    /// Requests that all changes be sent to the synchronized peer; [`LeaseStore::finish_exchange`] then returns `waiter`.
+    /// Requests that all changes be sent to the synchronized peer; [`LeaseStore::finish_peer_exchange`] then returns `waiter`.
     /// Without such a peer, acts as [`LeaseStore::save`].
-    pub(crate) fn commit(&mut self, waiter: Option<T>) {
+    pub(crate) fn replicate_to_peer(&mut self, waiter: Option<T>) {
         if self.table.is_synchronized {
             self.peer_waiters.next.extend(waiter);
             self.replication.send(true);
@@ -135,29 +135,31 @@ impl<T> LeaseStore<T> {
         }
     }
 
-    /// Requests that the synchronized peer assign an address of its share to a host. [`LeaseStore::finish_exchange`] returns
+    /// Requests that the synchronized peer assign an address of its share to a host. [`LeaseStore::finish_peer_exchange`] returns
     /// `waiter` after the reply.
-    pub(crate) fn claim_from_peer(&mut self, claim: (Ipv4Addr, Host), waiter: T) {
+    pub(crate) fn request_address_from_peer(&mut self, claim: (Ipv4Addr, Host), waiter: T) {
         self.claims.push(claim);
-        self.commit(Some(waiter));
+        self.replicate_to_peer(Some(waiter));
     }
 
     /// Starts an exchange, and returns the lease update for the peer. The table must be saved before it is sent.
-    pub(crate) fn start_exchange(&mut self, now: Now) -> LeaseUpdate {
+    pub(crate) fn start_peer_exchange(&mut self, now: Now) -> LeaseUpdate {
         self.peer_waiters.start_next_batch();
-        let update = self.table.next_update(take(&mut self.claims), now.ms);
+        let update = self
+            .table
+            .next_update(take(&mut self.claims), now.monotonic_ms);
         self.update_in_flight.insert(update).clone()
     }
 
     /// Records the peer's acknowledgement of the last update, or its failure. Returns whether the peer is up to date,
     /// and the items that no longer wait for it.
-    pub(crate) fn finish_exchange(
+    pub(crate) fn finish_peer_exchange(
         &mut self,
         answer: Option<Acknowledgement>,
         now: Now,
     ) -> (bool, Vec<T>) {
         let Some((update, answer)) = self.update_in_flight.take().zip(answer) else {
-            return (false, self.abandon_peer());
+            return (false, self.stop_waiting_for_peer());
         };
         if self.table.record_ack(&update, answer, now) {
             (true, take(&mut self.peer_waiters.current))
@@ -166,7 +168,7 @@ impl<T> LeaseStore<T> {
         }
     }
 
-    fn abandon_peer(&mut self) -> Vec<T> {
+    fn stop_waiting_for_peer(&mut self) -> Vec<T> {
         self.table.is_synchronized = false;
         (self.update_in_flight, self.claims) = (None, Vec::new());
         self.peer_waiters.start_next_batch();
@@ -190,7 +192,7 @@ impl<T> LeaseStore<T> {
             }
             Some(DiskResult::Read(read)) => {
                 if let Ok(durable) = read {
-                    self.table.merge_file(durable, now.ms);
+                    self.table.merge_file(durable, now.monotonic_ms);
                 }
                 (self.is_file_unread, self.is_save_requested) = (false, true);
                 Vec::new()
@@ -202,7 +204,7 @@ impl<T> LeaseStore<T> {
                 let path = self.path.clone();
                 self.disk_task
                     .spawn_blocking(move || DiskResult::Read(file::read(&path, now)));
-            } else if let Some(durable) = self.table.unsaved() {
+            } else if let Some(durable) = self.table.unsaved_leases() {
                 let path = self.path.clone();
                 let bytes = file::encode(durable, now, Uptime::read());
                 self.table.set_saved(true);
@@ -233,7 +235,7 @@ mod tests {
     type Store = super::LeaseStore<u8>;
 
     const NOW: Now = Now {
-        ms: 1 << 40,
+        monotonic_ms: 1 << 40,
         unix_ms: 1 << 40,
     };
 
@@ -265,11 +267,11 @@ mod tests {
     }
 
     async fn exchange_leases(from: &mut Store, to: &mut Store) -> (bool, Vec<u8>) {
-        let update = from.start_exchange(NOW);
+        let update = from.start_peer_exchange(NOW);
         save_and_wait(from).await;
         let answer = to.table.receive_update(&update, NOW);
         save_and_wait(to).await;
-        from.finish_exchange(answer, NOW)
+        from.finish_peer_exchange(answer, NOW)
     }
 
     async fn synchronized_pair(directory: &std::path::Path) -> [Store; 2] {
@@ -290,7 +292,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let [mut a, mut b] = synchronized_pair(directory.path()).await;
         grant_lease(&mut a, 100);
-        a.commit(Some(1));
+        a.replicate_to_peer(Some(1));
         assert!(save_and_wait(&mut a).await.is_empty());
         assert_eq!(exchange_leases(&mut a, &mut b).await, (true, vec![1]));
         assert_eq!([&a, &b].map(leases_on_disk), [1, 1]);
@@ -298,7 +300,7 @@ mod tests {
         let obstacle = directory.path().join("a.new");
         std::fs::create_dir(&obstacle).unwrap();
         grant_lease(&mut a, 102);
-        a.commit(Some(2));
+        a.replicate_to_peer(Some(2));
         assert_eq!(exchange_leases(&mut a, &mut b).await, (true, vec![2]));
         assert!(a.write_error.is_some() && file::may_be_outdated(&a.path));
         assert_eq!([&a, &b].map(leases_on_disk), [1, 2]);
@@ -312,13 +314,13 @@ mod tests {
     async fn commit_during_a_peer_exchange_waits_for_the_next_exchange_or_a_failure() {
         let directory = tempfile::tempdir().unwrap();
         let [mut a, mut b] = synchronized_pair(directory.path()).await;
-        let answer = b.table.receive_update(&a.start_exchange(NOW), NOW);
-        a.commit(Some(1));
-        assert_eq!(a.finish_exchange(answer, NOW), (true, vec![]));
-        a.start_exchange(NOW);
-        a.commit(Some(2));
-        assert_eq!(a.finish_exchange(None, NOW), (false, vec![1, 2]));
-        a.commit(Some(3));
+        let answer = b.table.receive_update(&a.start_peer_exchange(NOW), NOW);
+        a.replicate_to_peer(Some(1));
+        assert_eq!(a.finish_peer_exchange(answer, NOW), (true, vec![]));
+        a.start_peer_exchange(NOW);
+        a.replicate_to_peer(Some(2));
+        assert_eq!(a.finish_peer_exchange(None, NOW), (false, vec![1, 2]));
+        a.replicate_to_peer(Some(3));
         assert_eq!(save_and_wait(&mut a).await, [3]);
     }
 
@@ -328,7 +330,7 @@ mod tests {
         let mut store = open_store(directory.path().join("a"), PoolShare::All);
         for last in [1, 2] {
             grant_lease(&mut store, last);
-            store.commit(Some(last));
+            store.replicate_to_peer(Some(last));
             assert!(store.poll_disk(None, NOW).is_empty());
         }
         for last in [1, 2] {
@@ -346,7 +348,7 @@ mod tests {
         std::fs::write(&path, &newer).unwrap();
         let mut store = open_store(path.clone(), PoolShare::All);
         grant_lease(&mut store, 100);
-        store.commit(Some(1));
+        store.replicate_to_peer(Some(1));
         assert_eq!(save_and_wait(&mut store).await, [1]);
         assert!(store.write_error.as_ref().unwrap().contains("version 2"));
         assert_eq!(std::fs::read(&path).unwrap(), newer);

@@ -2,7 +2,7 @@
 //!
 //! Each address has one owner among the two nodes. Only the owner assigns it to a host; either
 //! node renews the assignment. The owner reassigns the address only after the other node has
-//! retired its copy. The caller tries to save [`LeaseTable::unsaved`] before it sends any message.
+//! retired its copy. The caller tries to save [`LeaseTable::unsaved_leases`] before it sends any message.
 
 mod binding;
 mod exchange;
@@ -71,12 +71,12 @@ pub(crate) struct PersistentLeases {
 }
 
 impl PersistentLeases {
-    pub(crate) fn server_timers(&mut self) -> impl Iterator<Item = ExpiryAndTimer<'_>> {
+    pub(crate) fn server_lease_timers(&mut self) -> impl Iterator<Item = ExpiryAndTimer<'_>> {
         let bindings = self.bindings.values_mut().flat_map(Binding::timers);
         bindings.chain([(self.incomplete_until_ms, &mut self.incomplete_timer)])
     }
 
-    pub(crate) fn client_timers(&mut self) -> impl Iterator<Item = ExpiryAndTimer<'_>> {
+    pub(crate) fn client_lease_timers(&mut self) -> impl Iterator<Item = ExpiryAndTimer<'_>> {
         let leases = self.client_leases.values_mut();
         leases.map(ClientLeaseRecord::expiry_and_timer)
     }
@@ -111,7 +111,7 @@ impl LeaseTable {
     }
 
     /// The contents for the lease file; `None` if they have not changed since the last save.
-    pub(crate) fn unsaved(&mut self) -> Option<&mut PersistentLeases> {
+    pub(crate) fn unsaved_leases(&mut self) -> Option<&mut PersistentLeases> {
         (!self.is_saved).then_some(&mut self.durable)
     }
 
@@ -121,7 +121,7 @@ impl LeaseTable {
 
     /// Sets the addresses that this node owns. A change revokes the retirement of all bindings, and forces a full
     /// exchange with the peer.
-    pub(crate) fn set_share(&mut self, share: PoolShare) {
+    pub(crate) fn set_pool_share(&mut self, share: PoolShare) {
         if share != self.durable.share {
             self.durable.share = share;
             self.durable.unreplicated.clear();
@@ -144,7 +144,7 @@ impl LeaseTable {
 
     pub(crate) fn availability(&self, address: Ipv4Addr, id: &[u8], now_ms: u64) -> Availability {
         let share = self.durable.share;
-        let is_owner = share.owns(address) && !self.awaits_peer(now_ms);
+        let is_owner = share.owns(address) && !self.awaits_peer_table(now_ms);
         if let Some(binding) = self.get(address) {
             let peer_cannot_renew = share == PoolShare::All
                 || binding.is_retired
@@ -168,7 +168,7 @@ impl LeaseTable {
     /// use by it, or its static address.
     pub(crate) fn grant(&mut self, address: Ipv4Addr, host: &Host, now: Now, lease_ms: u64) {
         let share = self.durable.share;
-        if self.availability(address, &host.id, now.ms) != Availability::Assigned {
+        if self.availability(address, &host.id, now.monotonic_ms) != Availability::Assigned {
             let old = self.get(address);
             let mut binding = Binding {
                 // The time keeps generations ascending after the loss of a lease file.
@@ -184,7 +184,7 @@ impl LeaseTable {
             self.durable.bindings.insert(address, binding);
             self.durable.unreplicated.insert(address);
         }
-        self.recovery.unconfirmed.remove(&address);
+        self.recovery.unconfirmed_addresses.remove(&address);
         // The step differs between starts, so that an outdated file does not repeat a version.
         let step = 1 + self.incarnation % 1_000;
         self.modify_binding(address, |binding| {

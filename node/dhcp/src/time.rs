@@ -18,32 +18,37 @@ const CLOCK_TOLERANCE_MS: u64 = 2_000;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Now {
     /// The monotonic time in milliseconds.
-    pub(crate) ms: u64,
+    pub(crate) monotonic_ms: u64,
     pub(crate) unix_ms: u64,
 }
 
 impl Now {
     pub(crate) fn read(clock: Clock) -> Self {
         Self {
-            ms: MONOTONIC_ORIGIN_MS + clock.now().as_nanos() / 1_000_000,
+            monotonic_ms: MONOTONIC_ORIGIN_MS + clock.now().as_nanos() / 1_000_000,
             unix_ms: clock.unix_millis(),
         }
     }
 
     /// A reading at which both clocks show `ms`.
     #[cfg(test)]
-    pub(crate) fn at(ms: u64) -> Self {
-        Self { ms, unix_ms: ms }
+    pub(crate) fn at(monotonic_ms: u64) -> Self {
+        Self {
+            monotonic_ms,
+            unix_ms: monotonic_ms,
+        }
     }
 
     /// The Unix time of the monotonic time `at_ms`.
     pub(crate) fn to_unix_ms(self, at_ms: u64) -> u64 {
-        self.unix_ms.saturating_add(at_ms).saturating_sub(self.ms)
+        self.unix_ms
+            .saturating_add(at_ms)
+            .saturating_sub(self.monotonic_ms)
     }
 
     /// Converts the monotonic time `at_ms` to Unix time for display. Returns `recorded_ms` if it is within the clock
     /// tolerance, so that both nodes show one constant value.
-    pub(crate) fn display_ms(self, at_ms: u64, recorded_ms: u64) -> u64 {
+    pub(crate) fn unix_ms_for_display(self, at_ms: u64, recorded_ms: u64) -> u64 {
         let unix_ms = self.to_unix_ms(at_ms);
         if unix_ms.abs_diff(recorded_ms) < CLOCK_TOLERANCE_MS {
             recorded_ms
@@ -53,8 +58,8 @@ impl Now {
     }
 
     /// Whether the wall clock was set after `earlier`.
-    pub(crate) fn has_stepped_since(self, earlier: Self) -> bool {
-        earlier.to_unix_ms(self.ms).abs_diff(self.unix_ms) >= CLOCK_TOLERANCE_MS
+    pub(crate) fn wall_clock_stepped_since(self, earlier: Self) -> bool {
+        earlier.to_unix_ms(self.monotonic_ms).abs_diff(self.unix_ms) >= CLOCK_TOLERANCE_MS
     }
 }
 
@@ -97,16 +102,16 @@ impl RemainingTimes {
     ) {
         for (index, (unix_ms, timer)) in timers.enumerate() {
             timer.ends_ms = match self.0.get(index) {
-                Some(left_ms) => now.ms.saturating_add_signed(*left_ms),
+                Some(left_ms) => now.monotonic_ms.saturating_add_signed(*left_ms),
                 None if unix_ms == 0 => 0,
-                None if unix_ms > now.unix_ms + MAX_PLAUSIBLE_SPAN_MS => now.ms + DAY_MS,
-                None => (now.ms + unix_ms).saturating_sub(now.unix_ms),
+                None if unix_ms > now.unix_ms + MAX_PLAUSIBLE_SPAN_MS => now.monotonic_ms + DAY_MS,
+                None => (now.monotonic_ms + unix_ms).saturating_sub(now.unix_ms),
             };
         }
     }
 
     /// Whether the message or file contained remaining times. Older releases write none.
-    pub(crate) fn is_measured(&self) -> bool {
+    pub(crate) fn is_present(&self) -> bool {
         !self.0.is_empty()
     }
 

@@ -13,7 +13,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use types::{DIGEST_SHARDS, Digest, Epoch, Instant, SessionId, ShardDigest};
+use types::{DIGEST_SHARDS, Epoch, Instant, SessionId, SessionTableDigest, ShardDigest};
 
 /// Number of consecutive samples in which a shard must differ before its sessions are listed, with changes in flight.
 const MISMATCH_SAMPLES: u8 = 3;
@@ -21,11 +21,11 @@ const MISMATCH_SAMPLES: u8 = 3;
 const MAX_SHARDS_PER_LISTING: usize = 256;
 
 /// The (epoch, version) of a session record. Of two records, the one with the higher rank wins.
-pub type Rank = (Epoch, u32);
+pub type EpochAndVersion = (Epoch, u32);
 
 /// Whether the digests of two session tables describe the same instant.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum DigestPrecision {
+pub enum DigestConsistency {
     /// Both digests were taken at the same log position, with no changes in flight.
     Exact,
     /// Changes may be in flight from one table to the other.
@@ -74,9 +74,9 @@ impl DriftMonitor {
     /// Compares the next pair of digests, and updates the state of each shard.
     pub fn sample(
         &mut self,
-        here: &Digest,
-        there: &Digest,
-        precision: DigestPrecision,
+        here: &SessionTableDigest,
+        there: &SessionTableDigest,
+        precision: DigestConsistency,
         now: Instant,
     ) -> TableEquality {
         let mut equality = TableEquality::default();
@@ -97,10 +97,14 @@ impl DriftMonitor {
                     0
                 };
                 match precision {
-                    DigestPrecision::InFlight if shard.unchanged_mismatches < MISMATCH_SAMPLES => {
+                    DigestConsistency::InFlight
+                        if shard.unchanged_mismatches < MISMATCH_SAMPLES =>
+                    {
                         equality.moving += 1;
                     }
-                    DigestPrecision::InFlight | DigestPrecision::Exact => equality.different += 1,
+                    DigestConsistency::InFlight | DigestConsistency::Exact => {
+                        equality.different += 1;
+                    }
                 }
             }
             verified_at = verified_at.min(shard.verified_at);
@@ -110,10 +114,10 @@ impl DriftMonitor {
     }
 
     /// The shards whose sessions should be listed and compared, least recently verified first.
-    pub fn shards_to_list(&self, precision: DigestPrecision) -> Vec<usize> {
+    pub fn shards_to_compare(&self, precision: DigestConsistency) -> Vec<usize> {
         let least = match precision {
-            DigestPrecision::Exact => 1,
-            DigestPrecision::InFlight => MISMATCH_SAMPLES,
+            DigestConsistency::Exact => 1,
+            DigestConsistency::InFlight => MISMATCH_SAMPLES,
         };
         let shards = self.shards.iter().enumerate();
         let mut shards: Vec<_> = shards
@@ -136,13 +140,13 @@ impl DriftMonitor {
 
 /// A session whose installed record differs from the committed one.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct SuspectSession {
+pub struct DifferingSession {
     /// The ID of the session.
     pub id: SessionId,
     /// The (epoch, version) of the record in the session processors; `None` if they have none.
-    pub installed: Option<Rank>,
+    pub installed: Option<EpochAndVersion>,
     /// The (epoch, version) of the committed record; `None` if there is none.
-    pub committed: Option<Rank>,
+    pub committed: Option<EpochAndVersion>,
 }
 
 /// How a session's installed record differs from the committed one.
@@ -158,7 +162,7 @@ pub enum Difference {
     Uncommitted,
 }
 
-impl SuspectSession {
+impl DifferingSession {
     /// Classifies how the installed record differs from the committed one; `None` for equal epoch and version.
     pub fn difference(&self) -> Option<Difference> {
         match (self.installed, self.committed) {
@@ -197,11 +201,12 @@ impl DifferenceCounts {
 }
 
 /// Returns the sessions whose epoch or version differs between `installed` and `committed`, ordered by ID.
-pub fn find_suspects(
-    installed: impl IntoIterator<Item = (SessionId, Rank)>,
-    committed: impl IntoIterator<Item = (SessionId, Rank)>,
-) -> Vec<SuspectSession> {
-    let mut sessions: BTreeMap<SessionId, (Option<Rank>, Option<Rank>)> = BTreeMap::new();
+pub fn find_differing_sessions(
+    installed: impl IntoIterator<Item = (SessionId, EpochAndVersion)>,
+    committed: impl IntoIterator<Item = (SessionId, EpochAndVersion)>,
+) -> Vec<DifferingSession> {
+    let mut sessions: BTreeMap<SessionId, (Option<EpochAndVersion>, Option<EpochAndVersion>)> =
+        BTreeMap::new();
     for (id, rank) in installed {
         sessions.entry(id).or_default().0 = Some(rank);
     }
@@ -210,7 +215,7 @@ pub fn find_suspects(
     }
     sessions
         .into_iter()
-        .map(|(id, (installed, committed))| SuspectSession {
+        .map(|(id, (installed, committed))| DifferingSession {
             id,
             installed,
             committed,
@@ -225,13 +230,13 @@ pub fn is_ready_for_recheck(
     since: Instant,
     now: Instant,
     oldest: Duration,
-    precision: DigestPrecision,
+    precision: DigestConsistency,
 ) -> bool {
     /// Upper bound on the time that a change takes from a session processor to the Raft proposer.
     const MAX_PUBLISH_DELAY: Duration = Duration::from_secs(2);
     match precision {
-        DigestPrecision::Exact => true,
-        DigestPrecision::InFlight => {
+        DigestConsistency::Exact => true,
+        DigestConsistency::InFlight => {
             let waited = now.saturating_since(since);
             waited >= MAX_PUBLISH_DELAY && oldest < waited
         }

@@ -34,13 +34,13 @@ pub struct Loss {
 
 /// Measures packet loss by comparing a node's packet counts with baseline rates.
 #[derive(Clone, Debug)]
-pub struct LossGauge {
+pub struct PacketLossMeter {
     /// The baseline rate in packets per second of each interface with enough traffic.
     baseline: Vec<(Giid, u64)>,
     window_start: Option<PacketCounts>,
 }
 
-impl LossGauge {
+impl PacketLossMeter {
     /// Creates a gauge whose baseline is the packet rate of each of `interfaces` between two samples.
     pub fn new(interfaces: &[Giid], [first, last]: [&PacketCounts; 2]) -> Self {
         let rate_of = |id: &Giid| Some((*id, packet_rate(*id, first, last)?));
@@ -109,8 +109,8 @@ mod tests {
         }
     }
 
-    fn gauge_with_baseline(lan: u64, wan: u64) -> LossGauge {
-        LossGauge::new(
+    fn gauge_with_baseline(lan: u64, wan: u64) -> PacketLossMeter {
+        PacketLossMeter::new(
             &[LAN, WAN],
             [&packet_counts(0, 0, 0), &packet_counts(1_000, lan, wan)],
         )
@@ -143,7 +143,7 @@ mod tests {
     fn quiet_interfaces_and_those_of_other_groups_are_ignored() {
         let silence = [&packet_counts(0, 0, 0), &packet_counts(500, 0, 0)];
         assert_eq!(gauge_with_baseline(49, 49).worst_loss(silence), None);
-        let of_lan = LossGauge::new(
+        let of_lan = PacketLossMeter::new(
             &[LAN],
             [&packet_counts(0, 0, 0), &packet_counts(1_000, 0, 1_000)],
         );

@@ -21,9 +21,9 @@ pub struct DetectionTimers {
     /// The detection time of liveness probes or BFD between the nodes, while either works on every interface.
     pub detection_time: Option<Duration>,
     /// The standby's `Skew_Time`, which depends on its priority (RFC 9568 §6.1).
-    pub skew: Duration,
+    pub skew_time: Duration,
     /// How long the standby delays its takeover while it may be receiving only the active node's dual-active probes.
-    pub probe_hold: Duration,
+    pub dual_active_probe_delay: Duration,
 }
 
 impl DetectionTimers {
@@ -34,10 +34,10 @@ impl DetectionTimers {
         } else {
             self.advert_interval * 3
         };
-        let by_timers = silence + self.skew;
+        let by_timers = silence + self.skew_time;
         self.detection_time
             .map_or(by_timers, |time| time.min(by_timers))
-            .max(self.probe_hold)
+            .max(self.dual_active_probe_delay)
     }
 }
 
@@ -53,7 +53,7 @@ pub struct ExplainInputs<'a> {
     /// The timers that determine how fast a failed node is detected.
     pub timers: DetectionTimers,
     /// A shared interface on which the peer replies to probes although its heartbeats are missing on all HA links.
-    pub peer_replies_on: Option<&'a Name>,
+    pub peer_reply_interface: Option<&'a Name>,
 }
 
 /// A component of the HA pair whose failure is predicted.
@@ -73,24 +73,24 @@ pub enum Component {
 
 /// The predicted effect of a failure.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Consequence {
+pub struct FailurePrediction {
     /// The component that fails.
     pub component: Component,
     /// A sentence that describes the effect.
     pub effect: String,
     /// The expected traffic outage; `None` if it lasts until a repair.
-    pub gap: Option<Duration>,
+    pub outage_time: Option<Duration>,
     /// The maximum number of sessions lost; `None` if this node cannot determine it.
     pub sessions_lost: Option<u64>,
 }
 
-impl Consequence {
+impl FailurePrediction {
     /// Builds the prediction for a failure that interrupts no traffic.
     fn harmless(component: Component, effect: String) -> Self {
         Self {
             component,
             effect,
-            gap: Some(Duration::ZERO),
+            outage_time: Some(Duration::ZERO),
             sessions_lost: Some(0),
         }
     }
@@ -100,14 +100,14 @@ impl Consequence {
         Self {
             component,
             effect,
-            gap: None,
+            outage_time: None,
             sessions_lost,
         }
     }
 }
 
 /// Predicts the effect of each component's failure, most severe first. Total and pure.
-pub fn predict_failures(site: &ExplainInputs<'_>) -> Vec<Consequence> {
+pub fn predict_failures(site: &ExplainInputs<'_>) -> Vec<FailurePrediction> {
     let facts = site.facts;
     let here = &facts.local;
     let there = facts.peer.as_ref();
@@ -115,7 +115,7 @@ pub fn predict_failures(site: &ExplainInputs<'_>) -> Vec<Consequence> {
     let report = there.and_then(|peer| peer.report.as_ref());
     let is_active = here.active.is_some();
     if !is_active && there.is_none_or(|peer| peer.has_heartbeats && peer.active.is_none()) {
-        return site.without_active_node();
+        return site.predict_without_active_node();
     }
     let (active, standby) = if is_active {
         ((&*here.name, Some(here)), (there_name, report))
@@ -123,31 +123,41 @@ pub fn predict_failures(site: &ExplainInputs<'_>) -> Vec<Consequence> {
         ((there_name, report), (&*here.name, Some(here)))
     };
     let target = FailoverTarget::new(standby, site, active);
-    let mut all = vec![site.active_fails(active.0, &target)];
+    let mut all = vec![site.predict_active_failure(active.0, &target)];
     if there.is_some() {
-        all.push(site.standby_fails(standby.0, active.0, &target));
+        all.push(site.predict_standby_failure(standby.0, active.0, &target));
     }
-    let interface = |name: &Name| target.interface_fails(name, site);
+    let interface = |name: &Name| target.predict_interface_failure(name, site);
     all.extend(site.interfaces.iter().map(interface));
-    all.extend(facts.links.iter().map(|link| site.link_fails(&link.name)));
-    all.extend(facts.witness.iter().map(|it| site.witness_fails(it)));
+    all.extend(
+        facts
+            .links
+            .iter()
+            .map(|link| site.predict_ha_link_failure(&link.name)),
+    );
+    all.extend(
+        facts
+            .witness
+            .iter()
+            .map(|it| site.predict_witness_failure(it)),
+    );
     all
 }
 
 impl ExplainInputs<'_> {
     /// The predictions while no node is active: no failure changes anything.
-    fn without_active_node(&self) -> Vec<Consequence> {
+    fn predict_without_active_node(&self) -> Vec<FailurePrediction> {
         let facts = self.facts;
         let there = facts.peer.iter().map(|peer| &peer.name);
         let nodes = core::iter::once(&facts.local.name).chain(there);
         let effect = "no change: no node is forwarding; see 'tandem show ha'";
         let unchanged = |name: &String| {
-            Consequence::outage(Component::Standby(name.clone()), effect.to_owned(), Some(0))
+            FailurePrediction::outage(Component::Standby(name.clone()), effect.to_owned(), Some(0))
         };
         nodes.map(unchanged).collect()
     }
 
-    fn active_fails(&self, name: &str, target: &FailoverTarget) -> Consequence {
+    fn predict_active_failure(&self, name: &str, target: &FailoverTarget) -> FailurePrediction {
         let component = Component::Active(name.to_owned());
         if !target.can_forward {
             let effect = match self.facts.peer {
@@ -156,7 +166,7 @@ impl ExplainInputs<'_> {
                     "forwarding stops until it recovers, unless another router has the same virtual addresses"
                 }
             };
-            return Consequence::outage(component, effect.to_owned(), self.sessions);
+            return FailurePrediction::outage(component, effect.to_owned(), self.sessions);
         }
         let has_ha_link = self.facts.links.iter().any(|link| link.up);
         // A node with a link down delays its takeover, so that other routers can go first.
@@ -164,27 +174,36 @@ impl ExplainInputs<'_> {
             Some(NodeRole::Failed) => self.timers.advert_interval * 5,
             Some(_) | None => Duration::ZERO,
         };
-        Consequence {
+        FailurePrediction {
             component,
             effect: format!("{}{}", target.takeover_effect(), self.quorum_loss_suffix()),
-            gap: target.outage_duration(self.timers.takeover_time(has_ha_link) + fault_delay),
+            outage_time: target
+                .outage_duration(self.timers.takeover_time(has_ha_link) + fault_delay),
             sessions_lost: target.sessions_lost,
         }
     }
 
-    fn standby_fails(&self, name: &str, active: &str, target: &FailoverTarget) -> Consequence {
+    fn predict_standby_failure(
+        &self,
+        name: &str,
+        active: &str,
+        target: &FailoverTarget,
+    ) -> FailurePrediction {
         let part = Component::Standby(name.to_owned());
-        let borrowed: Vec<_> = target.served_by_standby().map(Name::as_str).collect();
+        let borrowed: Vec<_> = target
+            .interfaces_using_standby_links()
+            .map(Name::as_str)
+            .collect();
         if !borrowed.is_empty() && self.facts.links.iter().any(|link| link.up) {
             let borrowed = borrowed.join(" and ");
             let effect = format!(
                 "node {active} uses its link on {borrowed}: traffic there stops until either is repaired"
             );
-            return Consequence::outage(part, effect, self.sessions);
+            return FailurePrediction::outage(part, effect, self.sessions);
         }
         let suffix = self.quorum_loss_suffix();
         let effect = format!("node {active} keeps forwarding, unprotected{suffix}");
-        Consequence::harmless(part, effect)
+        FailurePrediction::harmless(part, effect)
     }
 
     /// A message suffix saying that a node failure also loses the quorum; empty if a healthy witness votes.

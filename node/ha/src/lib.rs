@@ -25,5 +25,5 @@ pub mod sync_state;
 pub mod timeline;
 pub mod verdict;
 
-pub use readiness::{Assessment, NodeRole, NotReadyReason, ReadinessFacts};
-pub use timeline::{Departure, Failover, Timeline};
+pub use readiness::{NodeRole, NotReadyReason, ReadinessAssessment, ReadinessFacts};
+pub use timeline::{ActiveRoleExit, Failover, Timeline};

@@ -11,7 +11,7 @@ use types::{Giid, Name};
 
 /// The base priority penalty of a node with a service fault: the smallest value that outweighs any difference between
 /// VRRP priorities.
-const BASE_PENALTY: u16 = 254;
+const BASE_PRIORITY_PENALTY: u16 = 254;
 
 /// The effect of a service fault on readiness and role placement, least severe first.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
@@ -28,7 +28,7 @@ pub enum FaultImpact {
 
 impl FaultImpact {
     /// Whether the fault is specific to one node, so that a switchover could help.
-    pub const fn is_local(self) -> bool {
+    pub const fn is_node_specific(self) -> bool {
         matches!(self, Self::Auxiliary | Self::Essential)
     }
 }
@@ -95,6 +95,6 @@ pub fn fault_penalty(faults: &[ServiceFault]) -> u16 {
     };
     match sum(FaultImpact::Essential, 40) + sum(FaultImpact::Auxiliary, 12) {
         0 => 0,
-        sum => BASE_PENALTY + sum,
+        sum => BASE_PRIORITY_PENALTY + sum,
     }
 }

@@ -20,7 +20,7 @@ use core::time::Duration;
 
 use types::{Instant, SwitchoverReason};
 
-use self::budget::{MAX_SWITCHOVERS, SwitchoverBudget};
+use self::budget::{MAX_SWITCHOVERS, SwitchoverRateLimit};
 pub use self::effective_priority::EffectivePriority;
 pub use self::next_action::PlacementAction;
 pub use self::policy::{FailbackPolicy, HourWindow};
@@ -35,7 +35,7 @@ pub const DRILL_DURATION: Duration = Duration::from_secs(10);
 /// After a drill (a trial switchover), the time for the peer to check this node's readiness and return the role.
 pub const DRILL_RETURN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for heartbeats or lost neighbours to return, before releasing the active role to a silent peer.
-const OFFER_DELAY: Duration = Duration::from_millis(500);
+const RELEASE_TO_SILENT_PEER_DELAY: Duration = Duration::from_millis(500);
 /// How long to wait for a peer with more working links to sync its sessions before switching over anyway.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for the peer to sync its sessions before switching over, if it has a VLAN or an essential service
@@ -49,7 +49,7 @@ const CARRIER_SETTLE_TIME: Duration = Duration::from_millis(100);
 pub const FABRIC_TIMEOUT: Duration = Duration::from_millis(300);
 /// Interval between attempts to move a redundancy group to the node that is active for the first group, which may
 /// refuse because it lacks a link.
-const JOIN_RETRY_INTERVAL: Duration = Duration::from_secs(10);
+const GROUP_MOVE_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A neighbour counts as recovered after this long, which lets probes at one per second detect its loss again.
 const RECOVERY_CONFIRM_TIME: Duration = Duration::from_secs(5);
@@ -109,7 +109,7 @@ pub enum PeerReadiness {
 
 /// Whether a redundancy group can still exchange packets with the router's first redundancy group.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum GroupAffinity {
+pub enum FirstGroupConnectivity {
     /// The first redundancy group is active on this node, is reachable over the fabric, or is this group itself.
     #[default]
     Connected,
@@ -130,30 +130,30 @@ pub struct PlacementFacts {
     /// The peer's effective priority; `None` while its heartbeats are missing.
     pub peer: Option<EffectivePriority>,
     /// The peer's configured priority, without penalties.
-    pub peer_unpenalized: EffectivePriority,
+    pub peer_configured_priority: EffectivePriority,
     /// How ready the peer is to take over.
     pub peer_readiness: PeerReadiness,
     /// How long the peer may take to detect a reachability loss that affects both nodes.
-    pub detection_skew: Duration,
+    pub peer_detection_delay: Duration,
     /// The most severe fault of a service on this node. An isolated VLAN counts as essential.
     pub fault: Option<FaultImpact>,
     /// The operator's request about which node holds the active role.
     pub request: PlacementRequest,
     /// Whether the peer reaches all tracked neighbours and receives this node's advertisements on all shared networks.
-    pub peer_reaches_all: bool,
+    pub peer_has_full_reachability: bool,
     /// Whether the router is in maintenance.
     pub in_maintenance: bool,
     /// Whether this node is in maintenance. A node in maintenance does not release the role to an unreachable peer.
     pub is_node_in_maintenance: bool,
     /// Whether this redundancy group can exchange packets with the router's first one.
-    pub affinity: GroupAffinity,
+    pub affinity: FirstGroupConnectivity,
     /// The hour of the day in UTC, 0 to 23.
     pub utc_hour: u8,
 }
 
 /// The conditions at the time this node became active, against which later losses are compared.
 #[derive(Clone, Copy, Debug)]
-struct TakeoverBaseline {
+struct ConditionsAtTakeover {
     active_since: Instant,
     /// The tracking penalty that has applied ever since the takeover.
     penalty: u16,
@@ -170,7 +170,7 @@ struct TakeoverBaseline {
 /// The state machine that decides when the active node switches over to its peer.
 #[derive(Clone, Debug, Default)]
 pub struct Placement {
-    baseline: Option<TakeoverBaseline>,
+    baseline: Option<ConditionsAtTakeover>,
     /// Since when the peer has had better reachability.
     peer_better_since: Option<Instant>,
     /// Since when the peer, whose heartbeats are missing, might have had better reachability than this node.
@@ -181,10 +181,10 @@ pub struct Placement {
     peer_ready_since: Option<Instant>,
     /// When this redundancy group last tried to move to the node that is active for the first group.
     join_attempted_at: Option<Instant>,
-    revert_budget: SwitchoverBudget,
+    revert_budget: SwitchoverRateLimit,
     /// Rate limit for releasing the role to an unreachable peer. It is separate, so that reverts cannot keep the role
     /// on an isolated node.
-    offer_budget: SwitchoverBudget,
+    offer_budget: SwitchoverRateLimit,
 }
 
 impl Placement {
@@ -204,14 +204,14 @@ impl Placement {
             return PlacementAction::NoAction;
         };
         let baseline = self.update_baseline(since, facts, now);
-        if facts.affinity != GroupAffinity::Connected {
-            return self.when_groups_split(facts, now);
+        if facts.affinity != FirstGroupConnectivity::Connected {
+            return self.action_for_split_groups(facts, now);
         }
         let Some(peer) = facts.peer else {
             self.peer_better_since = None;
             self.peer_can_serve_since = None;
             self.peer_ready_since = None;
-            return self.when_peer_unreachable(baseline, facts, now);
+            return self.action_for_unreachable_peer(baseline, facts, now);
         };
         self.offer_due_since = None;
         let is_due = match facts.request {
@@ -222,13 +222,13 @@ impl Placement {
             | PlacementRequest::Stay
             | PlacementRequest::StayTemporarily => false,
         };
-        if is_due && !facts.local.reaches_more_than(peer) {
+        if is_due && !facts.local.has_better_reachability_than(peer) {
             return PlacementAction::Revert;
         }
-        if peer.reaches_more_than(facts.local) {
+        if peer.has_better_reachability_than(facts.local) {
             self.peer_ready_since = None;
             let has_more_links = peer.links_down < facts.local.links_down;
-            return self.when_peer_reaches_more(baseline, has_more_links, facts, now);
+            return self.action_for_better_connected_peer(baseline, has_more_links, facts, now);
         }
         self.peer_better_since = None;
         self.peer_can_serve_since = None;
@@ -239,7 +239,7 @@ impl Placement {
         if policy != FailbackPolicy::Never && now - since < SWITCHOVER_REASON_DELAY {
             return PlacementAction::AwaitConfirmation;
         }
-        self.when_peer_has_priority((policy, hold_time), baseline, facts, now)
+        self.action_for_higher_priority_peer((policy, hold_time), baseline, facts, now)
     }
 
     fn update_baseline(
@@ -247,9 +247,9 @@ impl Placement {
         since: Instant,
         facts: &PlacementFacts,
         now: Instant,
-    ) -> TakeoverBaseline {
+    ) -> ConditionsAtTakeover {
         let before = self.baseline.filter(|it| it.active_since == since);
-        let mut baseline = before.unwrap_or(TakeoverBaseline {
+        let mut baseline = before.unwrap_or(ConditionsAtTakeover {
             active_since: since,
             penalty: facts.local.penalty,
             fault: facts.fault,
@@ -276,10 +276,10 @@ impl Placement {
 
     /// Chooses the action while the peer is active for the first redundancy group and the fabric is down, so that
     /// packets for the peer's sessions are dropped here.
-    fn when_groups_split(&mut self, facts: &PlacementFacts, now: Instant) -> PlacementAction {
+    fn action_for_split_groups(&mut self, facts: &PlacementFacts, now: Instant) -> PlacementAction {
         let is_able = facts.peer.is_none() || facts.peer_readiness >= PeerReadiness::CanForward;
-        let is_able = is_able && facts.affinity == GroupAffinity::Split;
-        let is_recent = |at: Instant| now - at < JOIN_RETRY_INTERVAL;
+        let is_able = is_able && facts.affinity == FirstGroupConnectivity::Split;
+        let is_recent = |at: Instant| now - at < GROUP_MOVE_RETRY_INTERVAL;
         if !is_able || self.join_attempted_at.is_some_and(is_recent) {
             return PlacementAction::CannotJoinFirstGroup;
         }
@@ -289,34 +289,36 @@ impl Placement {
 
     /// Chooses the action while the peer's heartbeats are missing, so that its reachability is unknown. The role is
     /// offered once per loss: a node that becomes active with the loss does not offer it again.
-    fn when_peer_unreachable(
+    fn action_for_unreachable_peer(
         &mut self,
-        baseline: TakeoverBaseline,
+        baseline: ConditionsAtTakeover,
         facts: &PlacementFacts,
         now: Instant,
     ) -> PlacementAction {
         let local = facts.local;
         if facts.is_node_in_maintenance
             || local.penalty <= baseline.penalty
-            || !facts.peer_unpenalized.reaches_more_than(local)
+            || !facts
+                .peer_configured_priority
+                .has_better_reachability_than(local)
         {
             self.offer_due_since = None;
             return PlacementAction::NoAction;
         }
         let since = *self.offer_due_since.get_or_insert(now);
-        if now - since < OFFER_DELAY {
+        if now - since < RELEASE_TO_SILENT_PEER_DELAY {
             return PlacementAction::AwaitConfirmation;
         }
-        match self.offer_budget.try_spend(now) {
+        match self.offer_budget.record_or_wait_time(now) {
             Some(rest) => PlacementAction::RateLimited(rest),
             None => PlacementAction::OfferToSilentPeer,
         }
     }
 
     /// Chooses whether to switch over while the peer has better reachability than this node.
-    fn when_peer_reaches_more(
+    fn action_for_better_connected_peer(
         &mut self,
-        baseline: TakeoverBaseline,
+        baseline: ConditionsAtTakeover,
         has_more_links: bool,
         facts: &PlacementFacts,
         now: Instant,
@@ -343,7 +345,7 @@ impl Placement {
         let confirm_time = if has_more_links {
             CARRIER_SETTLE_TIME
         } else {
-            facts.detection_skew
+            facts.peer_detection_delay
         };
         if is_old_loss && is_wanted_here {
             PlacementAction::StayByRequest
@@ -362,14 +364,15 @@ impl Placement {
     }
 
     /// Applies the revert policy while the peer has the higher priority and equal reachability.
-    fn when_peer_has_priority(
+    fn action_for_higher_priority_peer(
         &mut self,
         (policy, hold_time): (FailbackPolicy, Duration),
-        baseline: TakeoverBaseline,
+        baseline: ConditionsAtTakeover,
         facts: &PlacementFacts,
         now: Instant,
     ) -> PlacementAction {
-        let is_ready = facts.peer_readiness == PeerReadiness::FullyReady && facts.peer_reaches_all;
+        let is_ready =
+            facts.peer_readiness == PeerReadiness::FullyReady && facts.peer_has_full_reachability;
         self.peer_ready_since = is_ready.then(|| self.peer_ready_since.unwrap_or(now));
         let action = match policy {
             FailbackPolicy::Never => PlacementAction::StayByPolicy,
@@ -380,28 +383,29 @@ impl Placement {
                 PlacementAction::StayByRequest
             }
             FailbackPolicy::Immediate
-                if facts.peer_readiness >= PeerReadiness::CanForward && facts.peer_reaches_all =>
+                if facts.peer_readiness >= PeerReadiness::CanForward
+                    && facts.peer_has_full_reachability =>
             {
                 PlacementAction::Revert
             }
             FailbackPolicy::Immediate => PlacementAction::AwaitReadiness,
-            FailbackPolicy::WhenReady => self.after_hold_time(hold_time, now),
+            FailbackPolicy::WhenReady => self.action_after_hold_time(hold_time, now),
             FailbackPolicy::AtWindow(hours) if hours.contains(facts.utc_hour) => {
-                self.after_hold_time(hold_time, now)
+                self.action_after_hold_time(hold_time, now)
             }
             FailbackPolicy::AtWindow(_) => PlacementAction::AwaitWindow,
         };
         if action != PlacementAction::Revert {
             return action;
         }
-        if let Some(rest) = self.revert_budget.try_spend(now) {
+        if let Some(rest) = self.revert_budget.record_or_wait_time(now) {
             return PlacementAction::RateLimited(rest);
         }
         self.peer_ready_since = None;
         action
     }
 
-    fn after_hold_time(&self, hold_time: Duration, now: Instant) -> PlacementAction {
+    fn action_after_hold_time(&self, hold_time: Duration, now: Instant) -> PlacementAction {
         let Some(since) = self.peer_ready_since else {
             return PlacementAction::AwaitReadiness;
         };

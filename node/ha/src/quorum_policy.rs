@@ -148,14 +148,14 @@ impl ForceQuorumMachine {
         let since = self.silent_since.unwrap_or(now);
         let gap = now - self.last_sample_at.unwrap_or(now);
         self.silent_since = Some(if gap > STALL_THRESHOLD {
-            self.exclude_stall(since, gap, now)
+            self.silence_start_without_stall(since, gap, now)
         } else {
             since
         });
     }
 
     /// Moves the start of the peer's silence forward, to exclude a local stall of length `gap`.
-    fn exclude_stall(&self, since: Instant, gap: Duration, now: Instant) -> Instant {
+    fn silence_start_without_stall(&self, since: Instant, gap: Duration, now: Instant) -> Instant {
         let silent = now.saturating_since(since + gap);
         let hold = match self.policy {
             QuorumLossPolicy::Survive { hold } => hold,

@@ -95,15 +95,15 @@ pub struct ReadinessFacts {
     /// Whether the peer's heartbeats have recently arrived on any HA link.
     pub is_peer_reachable: bool,
     /// The local status of the control group.
-    pub control: GroupFacts,
+    pub control_group: GroupFacts,
     /// The local status of the state group.
-    pub state: GroupFacts,
+    pub state_group: GroupFacts,
     /// Whether the state group was recreated and the peer is still republishing its sessions.
     pub is_peer_republishing: bool,
     /// Whether heartbeats show the peer as active while its Raft messages, which carry its sessions, do not arrive.
     pub is_active_peer_unresponsive: bool,
     /// The remaining VRRP hold time after startup.
-    pub start_hold: Duration,
+    pub remaining_startup_hold: Duration,
     /// Interfaces of the redundancy group that are down.
     pub interfaces_down: Vec<Name>,
     /// A description of each service or VLAN that does not work on this node.
@@ -222,7 +222,7 @@ impl fmt::Display for NotReadyReason {
 
 /// A node's HA state, its readiness, and the reasons why it is not ready.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Assessment {
+pub struct ReadinessAssessment {
     /// The node's HA state.
     pub role: NodeRole,
     /// Whether this node could take over, or continue, without losing anything.
@@ -231,9 +231,9 @@ pub struct Assessment {
     pub reasons: Vec<NotReadyReason>,
 }
 
-impl Assessment {
+impl ReadinessAssessment {
     /// Whether the node has all sessions and the configuration, and lacks at most links or services.
-    pub fn has_all_state(&self) -> bool {
+    pub fn has_sessions_and_config(&self) -> bool {
         let keeps_state = |reason: &NotReadyReason| {
             matches!(
                 reason,
@@ -245,9 +245,9 @@ impl Assessment {
 }
 
 /// Computes the node's HA state and readiness from `facts`. Total and pure.
-pub fn assess_readiness(facts: &ReadinessFacts) -> Assessment {
+pub fn assess_readiness(facts: &ReadinessFacts) -> ReadinessAssessment {
     let reasons = not_ready_reasons(facts);
-    Assessment {
+    ReadinessAssessment {
         role: node_role(facts, &reasons),
         ready: reasons.is_empty(),
         reasons,
@@ -269,7 +269,10 @@ fn not_ready_reasons(facts: &ReadinessFacts) -> Vec<NotReadyReason> {
     if !facts.is_peer_reachable {
         reasons.push(NotReadyReason::PeerSilent);
     }
-    for (group, seen) in [("control", &facts.control), ("state", &facts.state)] {
+    for (group, seen) in [
+        ("control", &facts.control_group),
+        ("state", &facts.state_group),
+    ] {
         if let Some(why) = &seen.stopped {
             let why = why.clone();
             reasons.push(NotReadyReason::GroupStopped { group, why });
@@ -281,15 +284,15 @@ fn not_ready_reasons(facts: &ReadinessFacts) -> Vec<NotReadyReason> {
         let why = why.clone();
         reasons.push(NotReadyReason::DiskFull { why });
     }
-    if !facts.state.is_voter {
+    if !facts.state_group.is_voter {
         reasons.push(NotReadyReason::NotYetVoter);
     }
-    if facts.state.lag > MAX_LAG {
-        let lag_ms = u64::try_from(facts.state.lag.as_millis()).unwrap_or(u64::MAX);
+    if facts.state_group.lag > MAX_LAG {
+        let lag_ms = u64::try_from(facts.state_group.lag.as_millis()).unwrap_or(u64::MAX);
         reasons.push(NotReadyReason::StateBehind { lag_ms });
     }
     let stands_by = facts.active_epoch.is_none() || facts.standby_groups > 0;
-    if facts.active_epoch.is_none() && !facts.start_hold.is_zero() {
+    if facts.active_epoch.is_none() && !facts.remaining_startup_hold.is_zero() {
         reasons.push(NotReadyReason::StartHold);
     }
     if stands_by && facts.is_peer_republishing {
@@ -323,7 +326,7 @@ fn node_role(facts: &ReadinessFacts, reasons: &[NotReadyReason]) -> NodeRole {
         NodeRole::Joining
     } else if !facts.interfaces_down.is_empty() {
         NodeRole::Failed
-    } else if !facts.is_peer_reachable && !facts.state.has_leader {
+    } else if !facts.is_peer_reachable && !facts.state_group.has_leader {
         NodeRole::Isolated
     } else if reasons.iter().any(syncing) {
         NodeRole::Syncing

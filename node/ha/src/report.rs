@@ -6,7 +6,7 @@
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use types::{Digest, ShardDigest};
+use types::{SessionTableDigest, ShardDigest};
 
 use crate::drift::{DifferenceCounts, TableEquality};
 use crate::drill::PacketCounts;
@@ -24,7 +24,7 @@ pub struct StatusReport {
     /// The log position and checksums of the sender's committed session table.
     pub committed: CommittedTable,
     /// The digest of the sessions installed in the sender's session processors.
-    pub installed: Digest,
+    pub installed: SessionTableDigest,
     /// The sender's comparison of its installed and committed tables, with its repairs.
     pub drift: DriftStats,
     /// Replication statistics from the sender's session processors to the state group.

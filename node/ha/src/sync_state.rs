@@ -45,7 +45,7 @@ pub struct SyncStateTracker {
 impl SyncStateTracker {
     /// Updates the tracker with `facts`, and returns the sync state at `now`.
     pub fn update(&mut self, facts: SyncFacts, now: Instant) -> SessionSyncState {
-        let sync_state = self.state_with_peer(facts, now);
+        let sync_state = self.sync_state_with_peer(facts, now);
         if facts.peer != PeerReachability::NoPeer {
             self.had_peer = true;
             return sync_state;
@@ -61,7 +61,7 @@ impl SyncStateTracker {
 
     /// Computes whether the session table is complete, assuming that there is a peer. The timer also runs on a single
     /// node, because a peer that joins later has no sessions that this node lacks.
-    fn state_with_peer(&mut self, facts: SyncFacts, now: Instant) -> SessionSyncState {
+    fn sync_state_with_peer(&mut self, facts: SyncFacts, now: Instant) -> SessionSyncState {
         if !facts.is_active || !facts.is_state_up_to_date {
             self.in_sync_since = None;
             return if facts.peer == PeerReachability::Reachable || facts.is_state_up_to_date {

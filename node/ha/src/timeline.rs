@@ -109,7 +109,7 @@ impl Failover {
 
 /// This node's exit from the active role.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Departure {
+pub struct ActiveRoleExit {
     /// The epoch that ended.
     pub epoch: Epoch,
     /// Why this node left the role, as text for operators.
@@ -124,7 +124,7 @@ pub struct Departure {
 #[derive(Clone, Debug, Default)]
 pub struct Timeline {
     failovers: VecDeque<Failover>,
-    departures: VecDeque<Departure>,
+    role_exits: VecDeque<ActiveRoleExit>,
     /// The epoch and time of a first forwarded packet that was reported before its takeover was recorded.
     early_first_packet: Option<(Epoch, Instant)>,
     takeover_count: u64,
@@ -164,16 +164,16 @@ impl Timeline {
     }
 
     /// Adds a departure from the active role, dropping the oldest one if the timeline is full.
-    pub fn record_departure(&mut self, departure: Departure) {
-        if self.departures.len() == MAX_RECORDS {
-            self.departures.pop_front();
+    pub fn record_role_exit(&mut self, departure: ActiveRoleExit) {
+        if self.role_exits.len() == MAX_RECORDS {
+            self.role_exits.pop_front();
         }
-        self.departures.push_back(departure);
+        self.role_exits.push_back(departure);
     }
 
     /// The recent departures from the active role, oldest first.
-    pub fn departures(&self) -> impl Iterator<Item = &Departure> {
-        self.departures.iter()
+    pub fn role_exits(&self) -> impl Iterator<Item = &ActiveRoleExit> {
+        self.role_exits.iter()
     }
 
     /// The recent takeovers, oldest first.

@@ -20,8 +20,8 @@ mod routing;
 pub use checks::DISK_LOW_PERCENT;
 pub(crate) use checks::WITNESS_UNREACHABLE_AFTER;
 pub use facts::{
-    LinkFacts, Maintenance, NodeFacts, OverdueStandby, PairFacts, PeerFacts, Quorum, StorageFacts,
-    TrafficFaults, WitnessFacts,
+    LinkFacts, Maintenance, NodeFacts, OverdueFailoverDrill, PairFacts, PeerFacts, Quorum,
+    StorageFacts, TrafficFaults, WitnessFacts,
 };
 pub use groups::GroupFacts;
 pub use routing::RoutingFault;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use config::fetched::copy::Origin;
+use config::fetched::copy::FetchInfo;
 use forwarding::PuntHandle;
 use runtime::{Clock, MailboxSender, watch};
 use session::policy::{RangeSet, address_key};
@@ -16,7 +16,7 @@ use types::Instant;
 
 use super::download::download_list;
 use super::resolver::Resolver;
-use super::state::{AddressSetState, FetchedCopy, SourceKey, SourceSettings};
+use super::state::{AddressSetState, FetchedAddressList, SourceKey, SourceSettings};
 use super::{AddressSetContext, AddressSetMessage};
 use crate::local_services::ClientLink;
 
@@ -160,8 +160,8 @@ impl Fetcher {
         let _turn = self.download_permits.acquire().await?;
         let ranges = download_list(&self.resolver, &source.url).await?;
         let origin = self.new_origin(&source.url);
-        let build = move || FetchedCopy::new(origin, ranges.into_iter().collect());
-        self.submit_copy(key, tokio::task::spawn_blocking(build).await?)
+        let build = move || FetchedAddressList::new(origin, ranges.into_iter().collect());
+        self.submit_fetched_addresses(key, tokio::task::spawn_blocking(build).await?)
             .await?;
         Ok(source.refresh_interval)
     }
@@ -180,21 +180,25 @@ impl Fetcher {
         let old = old.map(|it| it.ranges).unwrap_or_default();
         let new = expiries.update(&old, &addresses, ttl, self.clock.now());
         if new != *old {
-            self.submit_copy(key, FetchedCopy::new(self.new_origin(""), new))
+            self.submit_fetched_addresses(key, FetchedAddressList::new(self.new_origin(""), new))
                 .await?;
         }
         Ok(ttl.clamp(LOOKUP_INTERVAL_RANGE.0, LOOKUP_INTERVAL_RANGE.1))
     }
 
-    fn new_origin(&self, url: &str) -> Origin {
-        Origin {
+    fn new_origin(&self, url: &str) -> FetchInfo {
+        FetchInfo {
             version: 0,
             fetched_unix_ms: self.clock.unix_millis(),
             url: url.to_owned(),
         }
     }
 
-    async fn submit_copy(&self, key: &SourceKey, copy: FetchedCopy) -> Result<()> {
+    async fn submit_fetched_addresses(
+        &self,
+        key: &SourceKey,
+        copy: FetchedAddressList,
+    ) -> Result<()> {
         let (reply, result) = oneshot::channel();
         let fetched = AddressSetMessage::Fetched(key.clone(), copy, reply);
         let _stopping = self.actor_mailbox.send(fetched).await;

@@ -12,7 +12,7 @@ use runtime::files::{self, ReadAccess};
 use runtime::{MailboxSender, watch};
 use types::Instant;
 
-use super::state::{AddressSetState, CopiesBySource, FetchedCopy, SourceKey};
+use super::state::{AddressSetState, CopiesBySource, FetchedAddressList, SourceKey};
 use super::{AddressSetMessage, AddressSets};
 
 /// The subdirectory of the data directory that holds the fetched addresses.
@@ -25,9 +25,9 @@ const MAX_FILE_BYTES: u64 = 80 << 20;
 const WRITE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The version and checksum of the file stored for each list and host name.
-type StoredVersions = BTreeMap<SourceKey, (u64, u64)>;
+type StoredFileVersions = BTreeMap<SourceKey, (u64, u64)>;
 
-fn copy_file_path(directory: &Path, key: &SourceKey) -> PathBuf {
+fn address_file_path(directory: &Path, key: &SourceKey) -> PathBuf {
     match key {
         SourceKey::List(set) => directory.join(LISTS_DIRECTORY).join(set),
         SourceKey::Host(name) => directory.join(HOSTS_DIRECTORY).join(name),
@@ -35,14 +35,14 @@ fn copy_file_path(directory: &Path, key: &SourceKey) -> PathBuf {
 }
 
 /// Reads the stored addresses of each list and host name in `keys`, skipping missing or damaged files.
-pub(super) fn read_copy_files<'a>(
+pub(super) fn read_address_files<'a>(
     directory: &Path,
     keys: impl Iterator<Item = &'a SourceKey>,
 ) -> CopiesBySource {
     let mut copies = CopiesBySource::new();
     for key in keys {
-        let path = copy_file_path(directory, key);
-        match read_copy_file(&path) {
+        let path = address_file_path(directory, key);
+        match read_address_file(&path) {
             Ok(copy) => drop(copies.insert(key.clone(), copy)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
@@ -53,28 +53,32 @@ pub(super) fn read_copy_files<'a>(
     copies
 }
 
-fn read_copy_file(path: &Path) -> io::Result<FetchedCopy> {
+fn read_address_file(path: &Path) -> io::Result<FetchedAddressList> {
     let metadata = fs::metadata(path)?;
     if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
         return Err(io::Error::other("it is too large or not a regular file"));
     }
-    let (origin, ranges) = copy::read_copy(&fs::read(path)?).map_err(io::Error::other)?;
-    Ok(FetchedCopy::new(origin, ranges.into_iter().collect()))
+    let (origin, ranges) =
+        copy::read_address_set_file(&fs::read(path)?).map_err(io::Error::other)?;
+    Ok(FetchedAddressList::new(
+        origin,
+        ranges.into_iter().collect(),
+    ))
 }
 
 /// An actor that writes changed address lists to disk and deletes unused files, so that a slow disk delays no other
 /// actor.
-pub(super) struct CopyFileWriter {
+pub(super) struct AddressFileWriter {
     directory: PathBuf,
     state: watch::Receiver<AddressSetState>,
     actor_mailbox: MailboxSender<AddressSetMessage>,
     /// The version and checksum of each file on disk. `None` until the first write, because the addresses may have
     /// changed since they were loaded.
-    stored_versions: Option<StoredVersions>,
+    stored_versions: Option<StoredFileVersions>,
     retry_at: Option<Instant>,
 }
 
-impl CopyFileWriter {
+impl AddressFileWriter {
     pub(super) fn new(sets: &AddressSets, actor_mailbox: MailboxSender<AddressSetMessage>) -> Self {
         Self {
             directory: sets.directory.clone(),
@@ -86,7 +90,7 @@ impl CopyFileWriter {
     }
 }
 
-impl Actor for CopyFileWriter {
+impl Actor for AddressFileWriter {
     type Message = ();
 
     async fn receive(&mut self) -> Option<()> {
@@ -99,18 +103,24 @@ impl Actor for CopyFileWriter {
 
     async fn handle(&mut self, _: Event<()>, now: Instant) {
         let state = self.state.get_and_update();
-        let version =
-            |(key, it): (&SourceKey, &FetchedCopy)| (key.clone(), (it.origin.version, it.checksum));
+        let version = |(key, it): (&SourceKey, &FetchedAddressList)| {
+            (key.clone(), (it.origin.version, it.checksum))
+        };
         let is_stored = self.stored_versions == Some(state.copies.iter().map(version).collect());
         if self.retry_at.map_or(is_stored, |at| now < at) {
             return;
         }
         let directory = self.directory.clone();
         let mut done = self.stored_versions.take().unwrap_or_default();
-        let write = move || (sync_copy_files(&directory, &state.copies, &mut done), done);
+        let write = move || {
+            (
+                sync_address_files(&directory, &state.copies, &mut done),
+                done,
+            )
+        };
         let written = tokio::task::spawn_blocking(write).await;
         let (result, done) =
-            written.unwrap_or_else(|error| (Err(error.into()), StoredVersions::new()));
+            written.unwrap_or_else(|error| (Err(error.into()), StoredFileVersions::new()));
         self.stored_versions = Some(done);
         self.retry_at = result.is_err().then(|| now + WRITE_RETRY_INTERVAL);
         let describe = |error| format!("cannot write to {}: {error}", self.directory.display());
@@ -119,13 +129,13 @@ impl Actor for CopyFileWriter {
     }
 }
 
-fn sync_copy_files(
+fn sync_address_files(
     directory: &Path,
     copies: &CopiesBySource,
-    stored: &mut StoredVersions,
+    stored: &mut StoredFileVersions,
 ) -> io::Result<()> {
     stored.retain(|key, _| copies.contains_key(key));
-    let path_of = |key: &SourceKey| copy_file_path(directory, key);
+    let path_of = |key: &SourceKey| address_file_path(directory, key);
     let used: BTreeSet<_> = copies.keys().map(path_of).collect();
     let folders = [LISTS_DIRECTORY, HOSTS_DIRECTORY].map(|it| fs::read_dir(directory.join(it)));
     for file in folders.into_iter().flatten().flatten().flatten() {
@@ -138,9 +148,9 @@ fn sync_copy_files(
         let (path, version) = (path_of(key), (copy.origin.version, copy.checksum));
         let is_stored = match stored.get(key) {
             Some(known) => *known == version,
-            None => read_copy_file(&path).is_ok_and(|it| it.header() == copy.header()),
+            None => read_address_file(&path).is_ok_and(|it| it.header() == copy.header()),
         };
-        if !is_stored && let Err(error) = write_copy_file(&temporary, &path, copy) {
+        if !is_stored && let Err(error) = write_address_file(&temporary, &path, copy) {
             let _may_not_exist = fs::remove_file(&temporary);
             // The file is not read again, since it is known to be outdated.
             stored.insert(key.clone(), (0, 0));
@@ -152,12 +162,12 @@ fn sync_copy_files(
     result
 }
 
-fn write_copy_file(temporary: &Path, path: &Path, copy: &FetchedCopy) -> io::Result<()> {
+fn write_address_file(temporary: &Path, path: &Path, copy: &FetchedAddressList) -> io::Result<()> {
     let directory = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     fs::create_dir_all(directory)?;
     // Only the owner may read the file, because the URL may contain a secret.
     files::write_new(temporary, ReadAccess::Owner, |file| {
-        copy::write_copy(file, &copy.origin, copy.ranges.ranges())
+        copy::write_address_set_file(file, &copy.origin, copy.ranges.ranges())
     })?;
     Ok(files::rename(temporary, path)?)
 }
@@ -172,25 +182,25 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let (directory, mut stored) = (
             home.path().join(ADDRESS_SETS_DIRECTORY),
-            StoredVersions::new(),
+            StoredFileVersions::new(),
         );
-        let on_disk = || read_copy_files(&directory, [list_key()].iter()).remove(&list_key());
+        let on_disk = || read_address_files(&directory, [list_key()].iter()).remove(&list_key());
         let holds = |key| on_disk().is_some_and(|it| it.ranges.contains(key));
         let copies =
             |key| CopiesBySource::from([(list_key(), single_address_copy(LIST_URL, 1, key))]);
-        sync_copy_files(&directory, &copies(1), &mut stored).unwrap();
+        sync_address_files(&directory, &copies(1), &mut stored).unwrap();
         assert!(holds(1));
 
         fs::create_dir(directory.join(TEMPORARY_FILE_NAME)).unwrap();
-        sync_copy_files(&directory, &copies(2), &mut stored).unwrap_err();
+        sync_address_files(&directory, &copies(2), &mut stored).unwrap_err();
         assert!(holds(1));
         fs::remove_dir(directory.join(TEMPORARY_FILE_NAME)).unwrap();
-        sync_copy_files(&directory, &copies(2), &mut stored).unwrap();
+        sync_address_files(&directory, &copies(2), &mut stored).unwrap();
         assert!(holds(2));
 
-        fs::write(copy_file_path(&directory, &list_key()), "TSET").unwrap();
+        fs::write(address_file_path(&directory, &list_key()), "TSET").unwrap();
         assert!(on_disk().is_none());
-        sync_copy_files(&directory, &CopiesBySource::new(), &mut stored).unwrap();
-        assert!(!copy_file_path(&directory, &list_key()).exists());
+        sync_address_files(&directory, &CopiesBySource::new(), &mut stored).unwrap();
+        assert!(!address_file_path(&directory, &list_key()).exists());
     }
 }

@@ -78,7 +78,9 @@ fn collect_faults(state: &AddressSetState, now: Instant) -> Vec<AddressSetFault>
             let what = "none of its host names has resolved";
             add(FaultImpact::Shared, "address-set-missing", what);
         }
-        let mut differences = keys.iter().filter_map(|it| state.differs_since.get(it));
+        let mut differences = keys
+            .iter()
+            .filter_map(|it| state.differs_from_peer_since.get(it));
         if differences.any(|since| now.saturating_since(*since) >= MAX_REPLICATION_DELAY) {
             let what = "the nodes have different copies";
             add(FaultImpact::Shared, "address-set-differs", what);
@@ -95,7 +97,7 @@ fn collect_faults(state: &AddressSetState, now: Instant) -> Vec<AddressSetFault>
 
 #[cfg(test)]
 mod tests {
-    use super::super::state::CopyIndex;
+    use super::super::state::AddressListIndex;
     use super::super::state::tests::{LIST_URL, list_key, single_address_copy, state_with_set};
     use super::*;
 
@@ -117,13 +119,13 @@ mod tests {
             .store_fetched(&host, single_address_copy("", 1, 2))
             .unwrap();
 
-        state.peer_index = Some(CopyIndex::default());
-        state.update_differences(Instant::START);
+        state.peer_index = Some(AddressListIndex::default());
+        state.update_peer_differences(Instant::START);
         assert_eq!(kinds(&state, MAX_REPLICATION_DELAY / 2), []);
         let differs = [("address-set-differs", FaultImpact::Shared)];
         assert_eq!(kinds(&state, MAX_REPLICATION_DELAY), differs);
         state.peer_index = Some(state.index());
-        state.update_differences(Instant::START + MAX_REPLICATION_DELAY);
+        state.update_peer_differences(Instant::START + MAX_REPLICATION_DELAY);
         assert_eq!(kinds(&state, MAX_REPLICATION_DELAY), []);
     }
 }

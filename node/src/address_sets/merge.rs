@@ -7,7 +7,7 @@ use config::fetched::copy::checksum;
 use session::policy::RangeSet;
 use types::Name;
 
-use super::state::{CopiesBySource, FetchedCopy, SourcesBySet};
+use super::state::{CopiesBySource, FetchedAddressList, SourcesBySet};
 use crate::plan::firewall::FetchedAddresses;
 
 #[derive(Clone)]
@@ -24,12 +24,18 @@ pub(super) struct MergedSets(pub(super) BTreeMap<Name, MergedSet>);
 
 impl MergedSets {
     /// Returns the merged addresses of all `sets`, recomputing only those whose `copies` have changed.
-    pub(super) fn remerge_changed(&self, sets: &SourcesBySet, copies: &CopiesBySource) -> Self {
+    pub(super) fn with_changed_sets_merged(
+        &self,
+        sets: &SourcesBySet,
+        copies: &CopiesBySource,
+    ) -> Self {
         let merged = sets.iter().filter_map(|(name, keys)| {
             let own: Vec<_> = keys.iter().filter_map(|it| copies.get(it)).collect();
             let parts: Vec<_> = own.iter().map(|it| it.checksum).collect();
             let known = self.0.get(name).filter(|it| it.source_checksums == parts);
-            let set = known.cloned().or_else(|| merge_copies(&own, parts))?;
+            let set = known
+                .cloned()
+                .or_else(|| merge_address_lists(&own, parts))?;
             Some((name.clone(), set))
         });
         Self(merged.collect())
@@ -48,7 +54,10 @@ impl MergedSets {
     }
 }
 
-fn merge_copies(copies: &[&FetchedCopy], source_checksums: Vec<u64>) -> Option<MergedSet> {
+fn merge_address_lists(
+    copies: &[&FetchedAddressList],
+    source_checksums: Vec<u64>,
+) -> Option<MergedSet> {
     let (checksum, ranges) = match copies {
         [] => return None,
         [only] => (only.checksum, Arc::clone(&only.ranges)),

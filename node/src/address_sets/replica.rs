@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use config::fetched::copy::{self, Origin, RANGES_PER_CHUNK};
+use config::fetched::copy::{self, FetchInfo, RANGES_PER_CHUNK};
 use runtime::{MailboxSender, watch};
 
-use super::state::{AddressSetState, CopyHeader, CopyIndex, FetchedCopy, MAX_TOTAL_RANGES};
+use super::state::{
+    AddressListHeader, AddressListIndex, AddressSetState, FetchedAddressList, MAX_TOTAL_RANGES,
+};
 use super::{AddressSetMessage, AddressSets};
 use crate::peer::replicator::{ExchangeOutcome, ReplicationStream};
 use crate::peer::rpc::{PeerClient, Request};
@@ -22,7 +24,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 impl AddressSets {
     /// Handles [`Request::AddressSetIndex`]: records the peer's digest, and returns this node's index of fetched
     /// addresses.
-    pub(crate) fn serve_index(&self, peer_digest: u64) -> CopyIndex {
+    pub(crate) fn serve_index(&self, peer_digest: u64) -> AddressListIndex {
         self.peer_index_digest.send_if_changed(peer_digest);
         self.state.get().index()
     }
@@ -65,9 +67,16 @@ impl ReplicationStream for AddressSetReplication {
     async fn exchange(&mut self) -> ExchangeOutcome {
         let digest = BuildHasherDefault::<DefaultHasher>::new().hash_one(self.state.get().index());
         let request = Request::AddressSetIndex(digest);
-        let Ok(index) = self.peer.call::<CopyIndex>(request, PEER_RPC_TIMEOUT).await else {
+        let Ok(index) = self
+            .peer
+            .call::<AddressListIndex>(request, PEER_RPC_TIMEOUT)
+            .await
+        else {
             // A peer that runs but does not answer counts as one without copies.
-            let index = self.peer.reachable_peer().map(|_| CopyIndex::default());
+            let index = self
+                .peer
+                .reachable_peer()
+                .map(|_| AddressListIndex::default());
             self.notify(AddressSetMessage::PeerIndex(index)).await;
             return ExchangeOutcome::Failed;
         };
@@ -99,14 +108,14 @@ impl AddressSetReplication {
     }
 
     /// Downloads the peer's address list that `header` describes, unless this node has one with the same checksum.
-    async fn fetch_from_peer(&self, header: &CopyHeader) -> Result<FetchedCopy> {
-        let origin = Origin {
+    async fn fetch_from_peer(&self, header: &AddressListHeader) -> Result<FetchedAddressList> {
+        let origin = FetchInfo {
             version: header.version,
             fetched_unix_ms: header.fetched_unix_ms,
             url: header.url.clone(),
         };
         if let Some(same) = self.state.get().find_by_checksum(header.checksum) {
-            return Ok(FetchedCopy { origin, ..same });
+            return Ok(FetchedAddressList { origin, ..same });
         }
         ensure!(header.range_count <= MAX_TOTAL_RANGES, "it is too large");
         let (checksum, mut ranges) = (header.checksum, Vec::with_capacity(header.range_count));
@@ -117,7 +126,7 @@ impl AddressSetReplication {
             let chunk = chunk.filter(|it| !it.is_empty());
             copy::decode_ranges(&chunk.context("it has been replaced")?, &mut ranges)?;
         }
-        let build = move || FetchedCopy::new(origin, ranges.into_iter().collect());
+        let build = move || FetchedAddressList::new(origin, ranges.into_iter().collect());
         let copy = tokio::task::spawn_blocking(build).await?;
         ensure!(copy.checksum == checksum, "its checksum is wrong");
         Ok(copy)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::Valid;
-use config::fetched::copy::{self, Origin};
+use config::fetched::copy::{self, FetchInfo};
 use serde::{Deserialize, Serialize};
 use session::policy::RangeSet;
 use types::{Instant, Name};
@@ -42,14 +42,14 @@ pub(super) struct SourceSettings {
 
 /// The addresses from one successful list download or host name lookup, with their version and checksum.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(super) struct FetchedCopy {
-    pub(super) origin: Origin,
+pub(super) struct FetchedAddressList {
+    pub(super) origin: FetchInfo,
     pub(super) checksum: u64,
     pub(super) ranges: Arc<RangeSet>,
 }
 
-impl FetchedCopy {
-    pub(super) fn new(origin: Origin, ranges: RangeSet) -> Self {
+impl FetchedAddressList {
+    pub(super) fn new(origin: FetchInfo, ranges: RangeSet) -> Self {
         Self {
             origin,
             checksum: copy::checksum(ranges.ranges()),
@@ -57,8 +57,8 @@ impl FetchedCopy {
         }
     }
 
-    pub(super) fn header(&self) -> CopyHeader {
-        CopyHeader {
+    pub(super) fn header(&self) -> AddressListHeader {
+        AddressListHeader {
             version: self.origin.version,
             fetched_unix_ms: self.origin.fetched_unix_ms,
             url: self.origin.url.clone(),
@@ -70,7 +70,7 @@ impl FetchedCopy {
 
 /// The metadata of a fetched address list or host name, without its addresses.
 #[derive(Clone, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
-pub(super) struct CopyHeader {
+pub(super) struct AddressListHeader {
     pub(super) version: u64,
     pub(super) fetched_unix_ms: u64,
     pub(super) url: String,
@@ -80,15 +80,15 @@ pub(super) struct CopyHeader {
 
 /// A node's summary for its peer: the version and last fetch result of each address list and host name.
 #[derive(Clone, Debug, Default, Eq, Hash, PartialEq, Serialize, Deserialize)]
-pub(crate) struct CopyIndex {
-    pub(super) copies: BTreeMap<SourceKey, CopyHeader>,
+pub(crate) struct AddressListIndex {
+    pub(super) copies: BTreeMap<SourceKey, AddressListHeader>,
     pub(super) fetch_results: FetchResults,
 }
 
 /// The result of the last fetch of each list and host name: its error, or `None` on success. Empty on a node that does
 /// not fetch.
 pub(super) type FetchResults = BTreeMap<SourceKey, Option<String>>;
-pub(super) type CopiesBySource = BTreeMap<SourceKey, FetchedCopy>;
+pub(super) type CopiesBySource = BTreeMap<SourceKey, FetchedAddressList>;
 /// The sources of each address-set: its list first, if it has one, and then its host names.
 pub(super) type SourcesBySet = BTreeMap<Name, Vec<SourceKey>>;
 
@@ -100,10 +100,10 @@ pub(super) struct AddressSetState {
     pub(super) copies: CopiesBySource,
     pub(super) fetch_results: FetchResults,
     /// The peer's index of fetched addresses, or `None` while the peer is unreachable.
-    pub(super) peer_index: Option<CopyIndex>,
+    pub(super) peer_index: Option<AddressListIndex>,
     /// For each list or host name whose addresses differ between the nodes, the time at which the difference was first
     /// seen.
-    pub(super) differs_since: BTreeMap<SourceKey, Instant>,
+    pub(super) differs_from_peer_since: BTreeMap<SourceKey, Instant>,
     pub(super) file_error: Option<String>,
 }
 
@@ -129,30 +129,30 @@ impl AddressSetState {
         let is_used = |key: &SourceKey| sources.contains_key(key);
         self.copies.retain(|key, _| is_used(key));
         self.fetch_results.retain(|key, _| is_used(key));
-        self.differs_since.retain(|key, _| is_used(key));
+        self.differs_from_peer_since.retain(|key, _| is_used(key));
         self.peer_index.take_if(|_| sources.is_empty());
         (self.sources_by_set, self.source_settings) = (sets, sources);
     }
 
     /// Finds a fetched list or host name whose addresses have this `checksum`.
-    pub(super) fn find_by_checksum(&self, checksum: u64) -> Option<FetchedCopy> {
+    pub(super) fn find_by_checksum(&self, checksum: u64) -> Option<FetchedAddressList> {
         let mut copies = self.copies.values();
         copies.find(|it| it.checksum == checksum).cloned()
     }
 
     /// Whether the copy that `header` describes should replace the local one for `key`. A copy from the configured URL
     /// is preferred, then the higher version.
-    pub(super) fn should_replace(&self, key: &SourceKey, header: &CopyHeader) -> bool {
+    pub(super) fn should_replace(&self, key: &SourceKey, header: &AddressListHeader) -> bool {
         let Some(source) = self.source_settings.get(key) else {
             return false;
         };
-        let rank = |it: &CopyHeader| (it.url == source.url, it.version, it.checksum);
+        let rank = |it: &AddressListHeader| (it.url == source.url, it.version, it.checksum);
         let own = self.copies.get(key);
         own.is_none_or(|own| rank(header) > rank(&own.header()))
     }
 
     /// Stores `copy` for `key` if it should replace the local one.
-    pub(super) fn store_if_newer(&mut self, key: &SourceKey, mut copy: FetchedCopy) {
+    pub(super) fn store_if_newer(&mut self, key: &SourceKey, mut copy: FetchedAddressList) {
         if self.should_replace(key, &copy.header()) {
             if let Some(old) = self.copies.get(key)
                 && old.checksum == copy.checksum
@@ -171,7 +171,7 @@ impl AddressSetState {
     pub(super) fn store_fetched(
         &mut self,
         key: &SourceKey,
-        mut copy: FetchedCopy,
+        mut copy: FetchedAddressList,
     ) -> Result<(), String> {
         let others = self.copies.iter().filter(|(it, _)| *it != key);
         let total: usize = others.map(|(_, it)| it.ranges.ranges().len()).sum();
@@ -211,22 +211,25 @@ impl AddressSetState {
         first.filter(|_| both.all(Option::is_some))
     }
 
-    pub(super) fn index(&self) -> CopyIndex {
+    pub(super) fn index(&self) -> AddressListIndex {
         let copies = self.copies.iter();
-        CopyIndex {
+        AddressListIndex {
             copies: copies.map(|(key, it)| (key.clone(), it.header())).collect(),
             fetch_results: self.fetch_results.clone(),
         }
     }
 
-    pub(super) fn update_differences(&mut self, now: Instant) {
+    pub(super) fn update_peer_differences(&mut self, now: Instant) {
         for key in self.source_settings.keys() {
             let own = self.copies.get(key).map(|it| it.checksum);
-            let differs = |peer: &CopyIndex| peer.copies.get(key).map(|it| it.checksum) != own;
+            let differs =
+                |peer: &AddressListIndex| peer.copies.get(key).map(|it| it.checksum) != own;
             if self.peer_index.as_ref().is_some_and(differs) {
-                self.differs_since.entry(key.clone()).or_insert(now);
+                self.differs_from_peer_since
+                    .entry(key.clone())
+                    .or_insert(now);
             } else {
-                self.differs_since.remove(key);
+                self.differs_from_peer_since.remove(key);
             }
         }
     }
@@ -260,13 +263,13 @@ pub(super) mod tests {
         url: &str,
         fetched_unix_ms: u64,
         key: u128,
-    ) -> FetchedCopy {
-        let origin = Origin {
+    ) -> FetchedAddressList {
+        let origin = FetchInfo {
             version: 0,
             fetched_unix_ms,
             url: url.to_owned(),
         };
-        FetchedCopy::new(origin, (key, key).into())
+        FetchedAddressList::new(origin, (key, key).into())
     }
 
     fn list_contains(state: &AddressSetState, key: u128) -> bool {

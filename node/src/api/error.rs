@@ -4,7 +4,7 @@ use ops::ApiError;
 use raft::ProposeError;
 
 /// Converts a failed proposal to an API error that states whether anything was changed.
-pub(crate) fn propose_api_error(error: &ProposeError) -> ApiError {
+pub(crate) fn proposal_error_to_api_error(error: &ProposeError) -> ApiError {
     match error {
         ProposeError::NoLeader { .. } | ProposeError::Frozen { .. } => ApiError::refused(format!(
             "{error}; nothing was changed. See 'tandem show cluster'"

@@ -10,7 +10,7 @@ use crate::status::NodeView;
 use crate::status::alarms::{alarm_id, event_row, shelving_rules};
 
 /// Converts the events of `journal` after `cursor` to WebSocket stream entries, and advances the cursor.
-pub(super) fn stream_entries(
+pub(super) fn events_to_stream_entries(
     ctx: &NodeView,
     journal: &JournalView,
     cursor: &mut Cursor,
@@ -21,7 +21,7 @@ pub(super) fn stream_entries(
         let mut data =
             serde_json::to_value(event_row(ctx, event, shelves.as_ref())).unwrap_or_default();
         if let Some(data) = data.as_object_mut() {
-            if let Some((raised_by, number)) = &event.alarm_origin {
+            if let Some((raised_by, number)) = &event.alarm_node_and_number {
                 data.insert("id".to_owned(), alarm_id(ctx, raised_by, *number).into());
             }
             if let Some(Value::Object(more)) = event.change.as_deref().map(state_change_json) {

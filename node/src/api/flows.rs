@@ -19,7 +19,7 @@ use crate::plan::forwarding::ProcessParams;
 use crate::plan::redundancy::GroupAssignment;
 use crate::plan::routes::RoutingIntent;
 use crate::review::problem_lines;
-use crate::routing::next_hops::with_static_routes_of;
+use crate::routing::next_hops::with_recomputed_static_routes;
 use crate::status::NodeView;
 use crate::status::firewall::answer_firewall;
 use crate::status::trace::trace_flow;
@@ -74,7 +74,10 @@ fn validate_candidate(
 ) -> Result<Valid, ApiError> {
     let running = ctx.running_config.cloned();
     let base = &running.record.text;
-    let mut text = candidate.map_or_else(|| base.clone(), |it| config::secrets::restore(it, base));
+    let mut text = candidate.map_or_else(
+        || base.clone(),
+        |it| config::secrets::unmask_secrets(it, base),
+    );
     let invalid = |problems: Vec<config::Problem>| {
         let list = problem_lines(&problems);
         ApiError::refused(format!("the candidate is not valid:\n{list}"))
@@ -92,7 +95,10 @@ pub(crate) fn compile_forwarding_state(
     ctx: &NodeView,
     valid: &Valid,
 ) -> Result<(Arc<Topology>, Arc<Routing>), ApiError> {
-    let (router, node) = ctx.identity.locate(valid).map_err(ApiError::refused)?;
+    let (router, node) = ctx
+        .identity
+        .find_router_and_node(valid)
+        .map_err(ApiError::refused)?;
     let fetched = Arc::clone(&ctx.running_config.get().fetched_addresses);
     let process = ProcessParams {
         node: ctx.identity.id,
@@ -107,15 +113,22 @@ pub(crate) fn compile_forwarding_state(
         let mut running = now.dependent_routes.iter();
         running.any(|it| it.is_gateway_down && it.gateway == route.gateway)
     };
-    let dependent = intent.dependent_routes.iter();
+    let dependent = intent.recursive_and_tracked_routes.iter();
     let dependent = dependent.map(|&(route, is_tracked)| DependentRoute {
         is_gateway_down: is_tracked && is_lost(&route),
         ..route
     });
     let routing = Routing {
-        fib: routing::add_dependent_routes(&plan.fib, &now.learnt, &dependent.collect::<Vec<_>>())
-            .fib,
-        next_hops: Arc::new(with_static_routes_of(&intent, &now.routing.next_hops)),
+        fib: routing::add_dependent_routes(
+            &plan.fib,
+            &now.learned_routes,
+            &dependent.collect::<Vec<_>>(),
+        )
+        .fib,
+        next_hops: Arc::new(with_recomputed_static_routes(
+            &intent,
+            &now.routing.next_hops,
+        )),
         ..now.routing
     };
     Ok((Arc::new(Topology::new(plan, &macs)), Arc::new(routing)))

@@ -69,7 +69,7 @@ impl Node for Api {
     }
 
     fn audit_rate_limited(&self, by: &str, what: &str, failure: Option<&str>) {
-        audit_rate_limited(self, RateClass::Authenticated, by, what, failure);
+        write_rate_limited_audit_entry(self, RateClass::Authenticated, by, what, failure);
     }
 
     fn audit(&self, by: &str, what: &str, failure: Option<&str>) {
@@ -105,7 +105,7 @@ impl Node for Api {
     }
 
     fn reports(&self) -> Vec<Report> {
-        crate::plan::management::saved_reports(self.view.valid_config().authority())
+        crate::plan::management::web_page_reports(self.view.valid_config().authority())
     }
 
     fn stats(&self, family: MetricFamily) -> Vec<Stat> {
@@ -124,7 +124,7 @@ impl Handler<ShowEventsRequest> for Api {
     }
 }
 
-pub(super) fn audit_rate_limited(
+pub(super) fn write_rate_limited_audit_entry(
     ctx: &Api,
     kind: RateClass,
     by: &str,

@@ -87,7 +87,7 @@ impl Handler<RemoveRequest> for Api {
             );
             return Err(ApiError::NeedsForce { reason });
         }
-        if !force && let Some(reason) = stranded_witness_warning(&self.view, &name) {
+        if !force && let Some(reason) = witness_lockout_warning(&self.view, &name) {
             return Err(ApiError::NeedsForce { reason });
         }
         let removed = membership.remove(&name, &call.caller.to_string()).await;
@@ -156,7 +156,7 @@ fn has_active_role(ctx: &NodeView, name: &str) -> bool {
 
 /// A warning if removing node `name` could lock out a witness that is not yet a voter, which can join only through the
 /// nodes it was given when it joined.
-fn stranded_witness_warning(ctx: &NodeView, name: &str) -> Option<String> {
+fn witness_lockout_warning(ctx: &NodeView, name: &str) -> Option<String> {
     let status = ctx.cluster.control.status();
     let is_node =
         |member: &&MemberStatus| member.name.as_str() == name && member.kind == MemberKind::Node;

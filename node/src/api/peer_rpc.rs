@@ -3,7 +3,7 @@
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
-use ops::NodeSlot;
+use ops::BackendSlot;
 use raft::PeerRequest;
 use raft_state::Versioned;
 use runtime::actor::{Actor, Event};
@@ -22,7 +22,7 @@ const MAX_CONCURRENT_REQUESTS: usize = 16;
 
 const MAX_METRIC_BATCH_BYTES: usize = 256 << 10;
 
-pub(crate) fn start_peer_server(api: &Api, node_slot: &NodeSlot, subsystem: &mut Subsystem) {
+pub(crate) fn start_peer_server(api: &Api, node_slot: &BackendSlot, subsystem: &mut Subsystem) {
     if let Some(rpc) = &api.view.cluster.peer_rpc {
         let server = PeerRpcServer {
             api: api.clone(),
@@ -36,7 +36,7 @@ pub(crate) fn start_peer_server(api: &Api, node_slot: &NodeSlot, subsystem: &mut
 
 struct PeerRpcServer {
     api: Api,
-    node_slot: NodeSlot,
+    node_slot: BackendSlot,
     requests: Mailbox<PeerRequest>,
     /// The peer requests being handled, which are polled while the actor waits for the next one.
     in_progress: FuturesUnordered<BoxFuture<'static, ()>>,
@@ -72,7 +72,7 @@ impl Actor for PeerRpcServer {
     }
 }
 
-async fn handle_request(ctx: &Api, request: Request, node_slot: &NodeSlot) -> Option<Vec<u8>> {
+async fn handle_request(ctx: &Api, request: Request, node_slot: &BackendSlot) -> Option<Vec<u8>> {
     match request {
         Request::Relay(call) => encode_peer_message(call.execute(node_slot).await),
         Request::Sessions(about) => encode_peer_message(bytes::Bytes::from(
@@ -101,7 +101,7 @@ async fn handle_request(ctx: &Api, request: Request, node_slot: &NodeSlot) -> Op
         Request::DeleteSessions(ids) => {
             let flows = ctx.view.data_plane.flows();
             let result = flows.delete_sessions(&ids).await.ok()?;
-            encode_peer_message((result.deleted, result.replicas))
+            encode_peer_message((result.deleted, result.owned_by_peer))
         }
         Request::Journal(known) => encode_peer_message(ctx.records.entries_for_peer(known)),
         Request::Reserved => None,

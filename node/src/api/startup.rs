@@ -1,6 +1,6 @@
 //! The status that the API reports until the node has a configuration.
 
-use raft::{Control, Health};
+use raft::{ControlGroupHandle, Health};
 
 use crate::process::site::NodeIdentity;
 
@@ -8,7 +8,7 @@ use crate::process::site::NodeIdentity;
 /// the current state.
 pub(crate) fn startup_status_provider(
     site: NodeIdentity,
-    control: Control,
+    control: ControlGroupHandle,
 ) -> impl Fn() -> String + Send + Sync + 'static {
     move || {
         if control.state().config().is_some() {

@@ -1,4 +1,4 @@
-//! Implements `WebPort`, the backend of the HTTPS API.
+//! Implements `WebBackend`, the backend of the HTTPS API.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use alarms::JournalView;
 use config::Valid;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
-use ops::web::{CompletedCall, WebPort, WebSettings};
+use ops::web::{CompletedCall, WebBackend, WebSettings};
 use ops::{ApiError, Node as _, ReplyFuture};
 use raft::{GroupStatus, Health, MemberRole, MemberStatus};
 use recovery::{Cursor, Entry, PeerLiveness, RecoveryAttempt};
@@ -18,14 +18,14 @@ use types::{Instant, NodeId, SwitchoverReason};
 use vrrp::TransitionCause;
 
 use super::Api;
-use super::event_stream::stream_entries;
-use super::management::{audit_rate_limited, check_password};
+use super::event_stream::events_to_stream_entries;
+use super::management::{check_password, write_rate_limited_audit_entry};
 use crate::peer::rpc::Request;
 use crate::process::format::refused;
 use crate::process::inputs::WatchedInputs;
 use crate::records::{AUDIT_LOGIN, AUDIT_RECOVER_SESSION, RateClass};
 use crate::telemetry::collect::all_measures;
-use crate::telemetry::spans::{record_call_duration, trace_recovery};
+use crate::telemetry::spans::{record_call_duration, trace_websocket_recovery};
 use crate::telemetry::{metric_values, otel_resource};
 
 /// How long a login token is valid.
@@ -33,12 +33,12 @@ const LOGIN_TTL: Duration = Duration::from_hours(8);
 /// Minimum duration of a failed login, so that timing does not reveal why it failed.
 const FAILED_LOGIN_DELAY: Duration = Duration::from_secs(1);
 /// Upper bound on the time between two members' replies to the same round of Raft heartbeats.
-const MAX_HEARTBEAT_SKEW: Duration = Duration::from_millis(150);
+const MAX_HEARTBEAT_REPLY_SPREAD: Duration = Duration::from_millis(150);
 /// Timeout for the peer's reply to a WebSocket session replication message. Sessions stop waiting for the peer much
 /// sooner; this only determines when the next message is tried.
 const SESSION_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl WebPort for Api {
+impl WebBackend for Api {
     fn settings(&self) -> Option<WebSettings> {
         self.view.api_settings()
     }
@@ -79,7 +79,7 @@ impl WebPort for Api {
                 let is_known = users.iter().any(|it| it.name.as_str() == user);
                 let by = format!("{} from {from}", if is_known { &user } else { "nobody" });
                 let (class, why) = (RateClass::Unauthenticated, denied.to_string());
-                audit_rate_limited(self, class, &by, AUDIT_LOGIN, Some(&why));
+                write_rate_limited_audit_entry(self, class, &by, AUDIT_LOGIN, Some(&why));
                 // Neither the error message nor the timing reveals whether the user exists.
                 let reply_at = started_at + FAILED_LOGIN_DELAY;
                 self.view.clock.wait_until(Some(reply_at)).await;
@@ -104,7 +104,7 @@ impl WebPort for Api {
         };
         let is_silent = !self.view.roles.is_peer_reachable();
         let does_without =
-            |group: GroupStatus| leads_without_peer(&group, self.view.identity.id, peer.id);
+            |group: GroupStatus| has_quorum_excluding_peer(&group, self.view.identity.id, peer.id);
         if is_silent
             && (does_without(self.view.cluster.state.status())
                 || does_without(self.view.cluster.control.status()))
@@ -146,7 +146,7 @@ impl WebPort for Api {
             let changed =
                 snapshot.wait_for(|it| !Arc::ptr_eq(&it.view, &seen) && !it.view.events.is_empty());
             let journal = Arc::clone(&changed.await.ok()?.view);
-            let entries = stream_entries(&owned.view, &journal, &mut cursor);
+            let entries = events_to_stream_entries(&owned.view, &journal, &mut cursor);
             Some((entries, (owned, cursor, journal)))
         };
         futures::stream::unfold(start, next).boxed()
@@ -162,11 +162,11 @@ impl WebPort for Api {
     }
 
     fn record_recovery(&self, attempt: &RecoveryAttempt) {
-        trace_recovery(&self.telemetry, attempt);
+        trace_websocket_recovery(&self.telemetry, attempt);
         // Unauthenticated attempts are counted but not audited.
-        if let Some(by) = &attempt.by {
+        if let Some(by) = &attempt.principal_name {
             let what = match attempt.outcome {
-                Ok(count) if attempt.has_moved => {
+                Ok(count) if attempt.moved_from_peer => {
                     format!("{AUDIT_RECOVER_SESSION} ({count} replayed, from the other node)")
                 }
                 Ok(count) => format!("{AUDIT_RECOVER_SESSION} ({count} replayed)"),
@@ -180,7 +180,7 @@ impl WebPort for Api {
 
 /// Whether node `own` leads the Raft `group` with a quorum that excludes `peer`. A leader notices a lost quorum late,
 /// so a third voter must have replied more recently than `peer`.
-fn leads_without_peer(group: &GroupStatus, own: NodeId, peer: NodeId) -> bool {
+fn has_quorum_excluding_peer(group: &GroupStatus, own: NodeId, peer: NodeId) -> bool {
     let silence = |it: &MemberStatus| {
         let ages = [it.last_seen_ago, it.acknowledged_ago];
         ages.into_iter().flatten().min()
@@ -190,7 +190,7 @@ fn leads_without_peer(group: &GroupStatus, own: NodeId, peer: NodeId) -> bool {
     let is_other_voter = |it: &&MemberStatus| it.id != own && it.role == MemberRole::Voter;
     let mut others = group.members.iter().filter(is_other_voter).peekable();
     let is_backed = others.peek().is_none()
-        || others.any(|it| silence(it).is_some_and(|ago| ago + MAX_HEARTBEAT_SKEW < gone));
+        || others.any(|it| silence(it).is_some_and(|ago| ago + MAX_HEARTBEAT_REPLY_SPREAD < gone));
     group.health == Health::Ok && group.leader == Some(own) && is_backed
 }
 

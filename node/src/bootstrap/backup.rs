@@ -141,7 +141,7 @@ async fn running_configuration(bootstrap: &Bootstrap) -> Result<(String, Option<
             .with_context(|| format!("cannot read {file}, which the node writes when it runs"))?;
         match shown {
             None => return Ok((text, None)),
-            Some((shown, revision)) if shown == config::secrets::hide(&text) => {
+            Some((shown, revision)) if shown == config::secrets::mask_secrets(&text) => {
                 return Ok((text, Some(revision)));
             }
             Some(_) => tokio::time::sleep(CONFIG_RETRY_INTERVAL).await,

@@ -10,7 +10,7 @@ use raft::{Cluster, Membership};
 use runtime::Actor;
 use runtime::actor::Event;
 use types::Instant;
-use wire::PairKey;
+use wire::SharedHmacKey;
 
 /// Delay before rereading a key file that could not be read.
 const RELOAD_RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,13 +26,17 @@ pub(crate) fn load(bootstrap: &Bootstrap) -> anyhow::Result<Option<[u8; 32]>> {
 pub(crate) struct KeyReloader {
     path: PathBuf,
     membership: Membership,
-    key: PairKey,
+    key: SharedHmacKey,
     retry_at: Option<Instant>,
 }
 
 impl KeyReloader {
     /// Returns `None` if the node has no key file.
-    pub(crate) fn new(bootstrap: &Bootstrap, cluster: &Cluster, key: PairKey) -> Option<Self> {
+    pub(crate) fn new(
+        bootstrap: &Bootstrap,
+        cluster: &Cluster,
+        key: SharedHmacKey,
+    ) -> Option<Self> {
         Some(Self {
             path: key_path(bootstrap)?.to_owned(),
             membership: cluster.membership.clone()?,
@@ -46,7 +50,7 @@ impl Actor for KeyReloader {
     type Message = ();
 
     async fn receive(&mut self) -> Option<()> {
-        self.membership.heartbeat_key_rotated().await;
+        self.membership.wait_for_heartbeat_key_rotation().await;
         Some(())
     }
 

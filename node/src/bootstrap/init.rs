@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use cli::{InitArgs, configuration_text};
-use identity::{Authority, DnsLabel, MemberKey, Subject};
+use identity::{CertificateAuthority, DnsLabel, MemberKey, Subject};
 use raft::{Member, TimerSettings};
 use runtime::Clock;
 use runtime::files;
@@ -43,7 +43,7 @@ pub(super) fn run(args: &InitArgs) -> anyhow::Result<CommandOutput> {
         timers: TimerSettings::default(),
     }
     .render_checked()?;
-    let authority = Authority::generate(subject.cluster.clone(), now)?;
+    let authority = CertificateAuthority::generate(subject.cluster.clone(), now)?;
     let valid_until = write_keys(&paths, &authority, &subject, now)?;
     files::create(&paths.node_toml, &text, files::ReadAccess::Everybody)?;
     let fingerprint = authority.certificate().fingerprint().to_string();
@@ -74,7 +74,7 @@ pub(super) fn run(args: &InitArgs) -> anyhow::Result<CommandOutput> {
 /// Writes the keys and certificates, and returns when the member's certificate expires, in Unix seconds.
 fn write_keys(
     paths: &MemberPaths,
-    authority: &Authority,
+    authority: &CertificateAuthority,
     subject: &Subject,
     now: u64,
 ) -> anyhow::Result<u64> {
@@ -83,7 +83,7 @@ fn write_keys(
         (&subject.member, MemberKind::Node),
         &key.certificate_request(subject)?,
         now,
-        Authority::MEMBER_LIFETIME_SECS,
+        CertificateAuthority::MEMBER_LIFETIME_SECS,
     )?;
     paths.write_public("ca.pem", &authority.certificate().to_pem())?;
     paths.write_secret("ca-key.pem", &authority.key_pem())?;
@@ -104,7 +104,7 @@ fn checked_configuration(args: &InitArgs) -> anyhow::Result<(PathBuf, Vec<String
         anyhow::anyhow!("{shown} is not valid:\n{list}")
     };
     let valid = config::check(&text).map_err(invalid)?;
-    plan::locate(&valid, &args.router, &args.node)
+    plan::find_router_and_node(&valid, &args.router, &args.node)
         .with_context(|| format!("--router and --node must name a router and a node in {shown}"))?;
     let problems = review_config(None, &valid, Some(&args.router)).problems;
     if problems.iter().any(config::Problem::is_error) {

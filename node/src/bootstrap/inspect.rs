@@ -128,7 +128,7 @@ mod tests {
     use crate::bootstrap::init;
 
     /// Runs `cluster init`, lets `spoil` modify the identity directory, and returns the problems that `inspect` finds.
-    fn problems_after(spoil: impl FnOnce(&Path)) -> Vec<(Severity, String)> {
+    fn problems_after_file_change(spoil: impl FnOnce(&Path)) -> Vec<(Severity, String)> {
         let folder = tempfile::tempdir().unwrap();
         let directory = folder.path();
         let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/../proto/config/examples");
@@ -159,7 +159,7 @@ mod tests {
     }
 
     fn assert_single_problem(spoil: impl FnOnce(&Path), severity: Severity, words: &[&str]) {
-        let problems = problems_after(spoil);
+        let problems = problems_after_file_change(spoil);
         let [(as_bad, text)] = &*problems else {
             panic!("{problems:?}");
         };
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn corrupt_certificate_and_key_files_are_errors() {
-        assert_eq!(problems_after(|_| ()), []);
+        assert_eq!(problems_after_file_change(|_| ()), []);
         let spoil = |name: &'static str, text: &'static str| {
             move |directory: &Path| std::fs::write(directory.join(name), text).unwrap()
         };
@@ -190,7 +190,7 @@ mod tests {
             std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
         };
         let in_private_directory = |directory: &Path| set(&directory.join("ca-key.pem"), 0o644);
-        assert_eq!(problems_after(in_private_directory), []);
+        assert_eq!(problems_after_file_change(in_private_directory), []);
         let open = |directory: &Path| {
             in_private_directory(directory);
             set(directory, 0o755);

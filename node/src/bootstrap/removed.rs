@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use config::bootstrap::Bootstrap;
-use raft::{Control, RemovalNotice};
+use raft::{ControlGroupHandle, RemovalNotice};
 use raft_state::ControlState;
 use runtime::files;
 use runtime::watch;
@@ -33,7 +33,7 @@ pub(crate) struct MemberRemovedError {
 
 /// Waits for this member's removal from the cluster.
 pub(crate) struct RemovalWatch {
-    control: Control,
+    control: ControlGroupHandle,
     removal: watch::Receiver<Option<RemovalNotice>>,
     cluster: String,
     name: String,
@@ -41,7 +41,7 @@ pub(crate) struct RemovalWatch {
 }
 
 impl RemovalWatch {
-    pub(crate) fn new(bootstrap: &Bootstrap, control: &Control) -> Self {
+    pub(crate) fn new(bootstrap: &Bootstrap, control: &ControlGroupHandle) -> Self {
         let local = bootstrap.local_member();
         Self {
             control: control.clone(),

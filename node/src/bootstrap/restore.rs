@@ -10,7 +10,7 @@ use clap::Args;
 use config::bootstrap;
 use config::bootstrap::Bootstrap;
 use identity::backup::BackupFiles;
-use identity::{Authority, Certificate, DnsLabel, MemberKey, Subject};
+use identity::{Certificate, CertificateAuthority, DnsLabel, MemberKey, Subject};
 use raft::{Member, MemberKind};
 use runtime::Clock;
 use runtime::files;
@@ -97,7 +97,7 @@ fn adapt_files_for_member(
     saved: &Bootstrap,
     member: &Member,
 ) -> Result<()> {
-    let is_source = member.id == saved.local;
+    let is_source = member.id == saved.local_id;
     if content.contains_key(CA_KEY_FILE) {
         // The saved certificate may have expired, so its owner gets a new one too.
         let issued = issue_certificate(content, saved, member)?;
@@ -127,11 +127,16 @@ fn issue_certificate(content: &BackupFiles, saved: &Bootstrap, member: &Member) 
     let mut chain = Certificate::all_from_pem(ca_pem.as_bytes())?.into_iter();
     let ca = chain.next().context("the backup has no CA certificate")?;
     let ca_key = required_file(content, CA_KEY_FILE)?;
-    let authority = Authority::from_pem(subject.cluster.clone(), ca, ca_key)?;
+    let authority = CertificateAuthority::from_pem(subject.cluster.clone(), ca, ca_key)?;
     let (key, now) = (MemberKey::generate()?, Clock::start().unix_millis() / 1_000);
     let request = key.certificate_request(&subject)?;
     let holder = (&subject.member, member.kind);
-    let certificate = authority.sign(holder, &request, now, Authority::MEMBER_LIFETIME_SECS)?;
+    let certificate = authority.sign(
+        holder,
+        &request,
+        now,
+        CertificateAuthority::MEMBER_LIFETIME_SECS,
+    )?;
     Ok(certificate.to_pem() + &key.to_pem())
 }
 
@@ -174,7 +179,7 @@ fn node_toml_settings(
         return Ok(table);
     }
     table.insert("configuration".into(), CONFIGURATION_FILE.into());
-    if member.id != saved.local {
+    if member.id != saved.local_id {
         let links = table.get_mut("ha-link").and_then(Value::as_array_mut);
         for link in links.into_iter().flatten().filter_map(Value::as_table_mut) {
             if let (Some(local), Some(remote)) = (link.remove("local"), link.remove("remote")) {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
-use raft::{Control, Member};
+use raft::{ControlGroupHandle, Member};
 use raft_state::ControlState;
 use runtime::actor::Event;
 use runtime::{Actor, files, watch};
@@ -26,14 +26,14 @@ const WRITE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 pub(crate) struct MemberListWriter {
     file: PathBuf,
     local_id: NodeId,
-    control: Control,
+    control: ControlGroupHandle,
     committed: watch::Receiver<ControlState>,
     last_write: LastMemberListWrite,
     retry_at: Option<Instant>,
 }
 
 impl MemberListWriter {
-    pub(crate) fn new(file: &Path, local_id: NodeId, control: &Control) -> Self {
+    pub(crate) fn new(file: &Path, local_id: NodeId, control: &ControlGroupHandle) -> Self {
         Self {
             file: file.to_owned(),
             local_id,

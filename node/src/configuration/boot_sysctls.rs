@@ -28,7 +28,7 @@ pub(crate) fn sysctl_file_writer(
     running: watch::Receiver<RunningConfig>,
 ) -> impl Actor {
     let render = move |running: &RunningConfig| {
-        let located = site.locate(&running.committed).into_iter();
+        let located = site.find_router_and_node(&running.committed).into_iter();
         let devices = located.flat_map(|(_, node)| data_plane_devices(node));
         let devices = devices.filter(|it| is_literal_device_name(it));
         let mut text = SYSCTL_FILE_HEADER.to_owned();

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use raft::Control;
+use raft::ControlGroupHandle;
 use raft_state::{ConfirmationState, ControlCommand, ControlState};
 use runtime::actor::Event;
 use runtime::{Actor, Clock};
@@ -19,7 +19,7 @@ const ROLLBACK_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Proposes a rollback when a commit's confirmation deadline passes.
 pub(crate) struct ConfirmationTimer {
-    control: Control,
+    control: ControlGroupHandle,
     clock: Clock,
     inputs: WatchedInputs,
     deadline: ConfirmationDeadline,
@@ -27,7 +27,7 @@ pub(crate) struct ConfirmationTimer {
 }
 
 impl ConfirmationTimer {
-    pub(crate) fn new(control: Control, clock: Clock) -> Self {
+    pub(crate) fn new(control: ControlGroupHandle, clock: Clock) -> Self {
         let state = control.state();
         Self {
             inputs: WatchedInputs::default().with(control.watch()),

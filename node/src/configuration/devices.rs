@@ -18,9 +18,9 @@ use crate::process::site::NodeIdentity;
 use crate::roles::GroupRoles;
 
 /// The interval between device checks shortly after a link event or a commit. Each check reads the sysctls of only one
-/// device, so checks continue for `FAST_POLL_PERIOD`.
+/// device, so checks continue for `FAST_POLLING_DURATION`.
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(100);
-const FAST_POLL_PERIOD: Duration = Duration::from_secs(2);
+const FAST_POLLING_DURATION: Duration = Duration::from_secs(2);
 /// The interval between device checks without recent events. They detect changes of settings that the kernel does not
 /// report.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns one error for each interface of this node that would be out of service under `configuration`.
 pub(crate) fn device_errors(configuration: &Valid, site: &NodeIdentity) -> Vec<DeviceError> {
-    let Ok((_, node)) = site.locate(configuration) else {
+    let Ok((_, node)) = site.find_router_and_node(configuration) else {
         return Vec::new();
     };
     let grouping = GroupAssignment::default();
@@ -106,7 +106,7 @@ impl Actor for DeviceWatcher {
     async fn handle(&mut self, event: Event<InputChanged>, now: Instant) {
         if event != Event::Deadline {
             self.schedule.next_check_at = self.schedule.earliest_check_at;
-            self.schedule.fast_polling_until = now + FAST_POLL_PERIOD;
+            self.schedule.fast_polling_until = now + FAST_POLLING_DURATION;
             self.schedule.vrrp_refresh_at = now;
             if self.running.has_changed() == Ok(true) {
                 self.update_redundancy_groups().await;
@@ -145,13 +145,13 @@ impl DeviceWatcher {
         let (site, grouping) = (self.site.clone(), self.grouping.clone());
         // Device and socket system calls may block.
         let update = tokio::task::spawn_blocking(move || {
-            if let Ok((router, node)) = site.locate(&running.valid) {
+            if let Ok((router, node)) = site.find_router_and_node(&running.valid) {
                 let found = data_plane.interfaces().devices();
                 let grouping = grouping.reconfigured(router, node);
                 for (role, group) in roles.iter().zip(grouping.groups()) {
                     match plan::redundancy::group_settings((router, node), group, &found) {
                         Some(settings) => role.redundancy.reconfigure(settings),
-                        None => role.redundancy.retire(),
+                        None => role.redundancy.stop_advertising(),
                     }
                     let neighbors = plan::neighbors::compile((router, node), group, &found);
                     role.redundancy.track_neighbors(neighbors);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use forwarding::ReconfigureError;
-use raft::Control;
+use raft::ControlGroupHandle;
 use raft_state::port_block::{PREASSIGNED_BLOCKS, preassigned_blocks, ungranted_blocks};
 use raft_state::{ClusterGeneration, ControlState};
 use runtime::actor::{Actor, Event};
@@ -45,7 +45,7 @@ pub(crate) struct Reconciler {
     pub(crate) site: NodeIdentity,
     pub(crate) committed: watch::Receiver<ControlState>,
     pub(crate) clock: Clock,
-    pub(crate) control: Control,
+    pub(crate) control: ControlGroupHandle,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) roles: GroupRoles,
     pub(crate) running: watch::Sender<RunningConfig>,
@@ -125,7 +125,7 @@ impl Actor for Reconciler {
         let deadlines = [
             (!has_caught_up && !progress.has_group_stopped).then_some(now + CATCH_UP_POLL_INTERVAL),
             progress.apply_failure.as_ref().map(|it| it.retry_at),
-            self.leases_or_sets_changed()
+            self.leases_or_address_sets_changed()
                 .then_some(now + RETRY_INTERVAL),
             ends_at.filter(|_| !is_overdue),
         ];
@@ -151,7 +151,7 @@ impl Reconciler {
         let running = self.running.cloned();
         let nodes = self.site.node_ids();
         if nodes != self.progress.nat_block_nodes {
-            assign_preassigned_blocks(&self.data_plane, &nodes, &self.site, &running);
+            apply_preassigned_nat_port_blocks(&self.data_plane, &nodes, &self.site, &running);
             self.progress.nat_block_nodes = nodes;
         }
         let is_new = has_caught_up && cluster_generation != self.progress.grants_generation;
@@ -179,7 +179,9 @@ impl Reconciler {
         is_overdue: bool,
     ) {
         let is_replaced = if is_overdue {
-            self.running.get().must_revert(state, has_caught_up)
+            self.running
+                .get()
+                .must_revert_unconfirmed_commit(state, has_caught_up)
         } else {
             self.running.get().is_replaced_by(state, has_caught_up)
         };
@@ -204,7 +206,7 @@ impl Reconciler {
         };
         if let Err(error) = outcome {
             self.roles
-                .expect_interfaces(&self.running.get().valid, &self.site);
+                .notify_of_pending_interfaces(&self.running.get().valid, &self.site);
             let why = format!("{error:#}");
             if before.is_none_or(|before| before.why != why) {
                 tracing::error!(%why, %revision, "cannot apply the commit; this node keeps the old configuration");
@@ -218,7 +220,7 @@ impl Reconciler {
         }
     }
 
-    fn leases_or_sets_changed(&self) -> bool {
+    fn leases_or_address_sets_changed(&self) -> bool {
         let fetched = self.fetched_addresses.get();
         let running = self.running.get();
         *self.leases.get() != running.leases || !Arc::ptr_eq(&fetched, &running.fetched_addresses)
@@ -227,7 +229,7 @@ impl Reconciler {
     /// Applies the running revision again if a DHCP client's lease or a fetched address-set has changed.
     async fn apply_leases_and_sets(&self) {
         let running = self.running.cloned();
-        if self.leases_or_sets_changed()
+        if self.leases_or_address_sets_changed()
             && let Err(error) = self.apply_config(running).await
         {
             tracing::error!(error = %format!("{error:#}"), "cannot apply a DHCP lease or an address-set; retrying");
@@ -243,7 +245,7 @@ impl Reconciler {
             Arc::new(next.committed.with_leases(&self.site.router, &next.leases))
         };
         let revision = next.revision;
-        let (router, node) = self.site.locate(&next.valid)?;
+        let (router, node) = self.site.find_router_and_node(&next.valid)?;
         let grouping = self.grouping.reconfigured(router, node);
         let policy = (next.valid.authority(), &*next.fetched_addresses);
         let (plan, unresolved) =
@@ -251,7 +253,8 @@ impl Reconciler {
         for route in unresolved {
             tracing::warn!(reason = %route.reason, prefix = %route.route.prefix, "static route");
         }
-        self.roles.expect_interfaces(&next.valid, &self.site);
+        self.roles
+            .notify_of_pending_interfaces(&next.valid, &self.site);
         match self.data_plane.config().apply(plan).await {
             Ok(()) => {}
             Err(error @ ReconfigureError::Workers { .. }) => {
@@ -265,7 +268,7 @@ impl Reconciler {
             ) => return Err(error.into()),
         }
         let nodes = &self.progress.nat_block_nodes;
-        assign_preassigned_blocks(&self.data_plane, nodes, &self.site, &next);
+        apply_preassigned_nat_port_blocks(&self.data_plane, nodes, &self.site, &next);
         tracing::info!(%revision, unconfirmed = next.reverted_revision.map(|it| it.0), "configuration applied");
         self.running.send(next);
         Ok(())
@@ -277,7 +280,7 @@ pub(crate) fn source_nat_addresses(
     running: &RunningConfig,
     site: &NodeIdentity,
 ) -> BTreeSet<IpAddr> {
-    let Ok((router, node)) = site.locate(&running.valid) else {
+    let Ok((router, node)) = site.find_router_and_node(&running.valid) else {
         return BTreeSet::new();
     };
     plan::network_interfaces(node)
@@ -290,7 +293,7 @@ pub(crate) fn source_nat_addresses(
 
 /// Gives the data plane this node's share of the preassigned NAT port blocks, and revokes the peer's share. A node has
 /// all blocks only while it is alone. Existing sessions in revoked blocks continue.
-pub(crate) fn assign_preassigned_blocks(
+pub(crate) fn apply_preassigned_nat_port_blocks(
     data_plane: &forwarding::Handle,
     nodes: &[NodeId],
     site: &NodeIdentity,

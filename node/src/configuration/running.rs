@@ -9,7 +9,7 @@ use std::time::Duration;
 use cli::configuration_text;
 use config::text_file::ReadError;
 use config::{Problem, Valid};
-use raft::{Control, Health, ProposeError};
+use raft::{ControlGroupHandle, Health, ProposeError};
 use raft_state::{ClusterGeneration, ConfigRecord, ControlCommand, ControlOutcome, ControlState};
 use runtime::{Clock, watch};
 use types::Revision;
@@ -32,10 +32,10 @@ const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long startup waits for a first message from any other member. VRRP's settings are fixed when it starts, so
 /// commits that this node missed must be applied first.
-const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_millis(250);
+const FIRST_MEMBER_MESSAGE_TIMEOUT: Duration = Duration::from_millis(250);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The node counts as caught up once there is a leader and the log has not grown for this long.
-const LOG_STABLE_PERIOD: Duration = Duration::from_millis(200);
+const LOG_IDLE_TIME_FOR_CATCH_UP: Duration = Duration::from_millis(200);
 
 /// A committed and validated configuration.
 #[derive(Clone, Debug)]
@@ -46,7 +46,7 @@ pub(crate) struct RunningConfig {
     /// The cluster generation of the last forced quorum before this commit; `None` if there was none. Revisions are
     /// comparable only within one such generation, because two nodes that both force a quorum continue from the same
     /// number.
-    pub(crate) forced_generation: Option<ClusterGeneration>,
+    pub(crate) forced_quorum_generation: Option<ClusterGeneration>,
     /// The revision that this node has rolled back locally for lack of confirmation, until the cluster commits the
     /// rollback.
     pub(crate) reverted_revision: Option<Revision>,
@@ -114,7 +114,7 @@ pub(super) fn load_config(
     Some(loaded.map(|valid| RunningConfig {
         revision: record.revision,
         record: Arc::new(record.clone()),
-        forced_generation: last_forced_generation(state),
+        forced_quorum_generation: last_forced_quorum_generation(state),
         reverted_revision: fallback.map(|_| state.revision()),
         committed: Arc::clone(&valid),
         leases: dhcp::Leases::new(),
@@ -124,7 +124,7 @@ pub(super) fn load_config(
 }
 
 /// The cluster generation (lifetime of the control Raft group) that the last forced quorum began, if there was one.
-fn last_forced_generation(state: &ControlState) -> Option<ClusterGeneration> {
+fn last_forced_quorum_generation(state: &ControlState) -> Option<ClusterGeneration> {
     let forced_quorums = state.forced_quorums().iter();
     forced_quorums.map(|it| it.cluster_generation).max()
 }
@@ -145,7 +145,11 @@ impl RunningConfig {
     }
 
     /// Whether the running configuration must change because the newest commit in `state` was not confirmed in time.
-    pub(super) fn must_revert(&self, state: &ControlState, has_caught_up: bool) -> bool {
+    pub(super) fn must_revert_unconfirmed_commit(
+        &self,
+        state: &ControlState,
+        has_caught_up: bool,
+    ) -> bool {
         let is_done =
             self.reverted_revision.is_some() && previous_config(state) == Some(&*self.record);
         !is_done
@@ -153,20 +157,20 @@ impl RunningConfig {
     }
 
     /// Whether the running configuration is `revision` or a later entry in the history of `state`.
-    pub(crate) fn has_reached(&self, revision: Revision, state: &ControlState) -> bool {
+    pub(crate) fn has_reached_revision(&self, revision: Revision, state: &ControlState) -> bool {
         self.revision >= revision && state.history().get(self.revision) == Some(&*self.record)
     }
 
     /// Whether the running configuration and `state` descend from the same forced quorum.
     pub(crate) fn has_same_forced_generation(&self, state: &ControlState) -> bool {
-        last_forced_generation(state) == self.forced_generation
+        last_forced_quorum_generation(state) == self.forced_quorum_generation
     }
 }
 
 /// Returns the committed configuration, proposing the file `first` if the cluster has none. Waits for a quorum only if
 /// this node's disk holds no committed configuration.
 pub(crate) async fn obtain_startup_config(
-    control: &Control,
+    control: &ControlGroupHandle,
     first: Option<&Path>,
     site: &NodeIdentity,
     clock: Clock,
@@ -218,7 +222,7 @@ fn configs_are_equivalent(text: &str, committed: &str) -> bool {
 }
 
 async fn wait_for_committed(
-    control: &Control,
+    control: &ControlGroupHandle,
     control_state: &mut watch::Receiver<ControlState>,
     clock: Clock,
 ) -> Result<RunningConfig, ConfigurationError> {
@@ -238,7 +242,7 @@ async fn wait_for_committed(
 
 /// Waits until this node has applied its stored log. Until then the state is that of the last snapshot, whose
 /// configuration may be long outdated.
-async fn wait_for_log_replay(control: &Control, clock: Clock) {
+async fn wait_for_log_replay(control: &ControlGroupHandle, clock: Clock) {
     let deadline = clock.now() + REPLAY_TIMEOUT;
     while clock.now() < deadline {
         let status = control.status();
@@ -256,7 +260,7 @@ async fn wait_for_log_replay(control: &Control, clock: Clock) {
 }
 
 /// Waits until this node has received the entries committed in its absence, if any other member is reachable.
-async fn wait_for_catch_up(control: &Control, clock: Clock) {
+async fn wait_for_catch_up(control: &ControlGroupHandle, clock: Clock) {
     let started_at = clock.now();
     let mut last_change = (started_at, 0);
     loop {
@@ -265,7 +269,7 @@ async fn wait_for_catch_up(control: &Control, clock: Clock) {
         let timeout = if has_contact {
             CATCH_UP_TIMEOUT
         } else {
-            FIRST_CONTACT_TIMEOUT
+            FIRST_MEMBER_MESSAGE_TIMEOUT
         };
         if status.members.len() <= 1 || now - started_at >= timeout {
             return;
@@ -273,7 +277,7 @@ async fn wait_for_catch_up(control: &Control, clock: Clock) {
         let is_applied = status.health == Health::Ok && status.applied >= status.last_log_index;
         if !is_applied || status.last_log_index != last_change.1 {
             last_change = (now, status.last_log_index);
-        } else if now - last_change.0 >= LOG_STABLE_PERIOD {
+        } else if now - last_change.0 >= LOG_IDLE_TIME_FOR_CATCH_UP {
             return;
         }
         clock.wait_until(Some(now + STATUS_POLL_INTERVAL)).await;
@@ -315,7 +319,7 @@ fn invalid_config_error(origin: String, problems: &[Problem]) -> ConfigurationEr
 /// Proposes the initial configuration, with retries. Returns only on a permanent failure; success appears in the
 /// committed state.
 async fn propose_initial_config(
-    control: &Control,
+    control: &ControlGroupHandle,
     text: Option<String>,
     clock: Clock,
 ) -> ConfigurationError {

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use ::dhcp::{DnsNetwork, DnsPort, DnsTraffic, Plan, query_source};
+use ::dhcp::{DnsNetwork, DnsPort, DnsTrafficObserver, Plan, query_source_address};
 use forwarding::{PuntHandle, PuntService, PuntSocket, PuntVerdict, Subscription, flow_of};
 use runtime::watch;
 use types::{DropReason, Endpoint, Giid, MacAddr};
@@ -42,7 +42,7 @@ impl DnsNetwork for DnsDataPlane {
 }
 
 impl DnsPort for PuntDnsPort {
-    async fn forward(&mut self, traffic: &mut DnsTraffic) -> io::Error {
+    async fn forward(&mut self, traffic: &mut DnsTrafficObserver) -> io::Error {
         loop {
             let send = |frame: &mut [u8], offload| {
                 traffic.observe_outbound(frame);
@@ -75,7 +75,9 @@ fn set_dns_punt_filter(packets: &Subscription, plan: Arc<Plan>) {
         let is_whole = ip.fragment.is_none()
             && matches!(ip.payload, Payload::Tcp { .. } | Payload::Udp { .. });
         match packet.ports.filter(|_| packet.is_local && is_whole) {
-            Some((_, DNS_PORT)) => (plan.forwarders.contains_key(&packet.interface.giid)
+            Some((_, DNS_PORT)) => (plan
+                .dns_listen_addresses
+                .contains_key(&packet.interface.giid)
                 && addresses.contains(&ip.dst))
             .into(),
             Some((DNS_PORT, 1024..)) if plan.resolvers.contains(&ip.src) => ACCEPT_DNS_ANSWER,
@@ -92,7 +94,7 @@ fn rewrite_for_forwarder(frame: &mut [u8]) -> Option<()> {
     };
     let flow = flow_of(&ip);
     if flow.dst.port != DNS_PORT {
-        let dst = Endpoint::new(query_source(ip.src), flow.dst.port);
+        let dst = Endpoint::new(query_source_address(ip.src), flow.dst.port);
         rewrite::translate(frame, &ip, flow.src, dst).ok()?;
     }
     rewrite::set_macs(frame, MacAddr::PUNT_INTERFACE, ip.src_mac);

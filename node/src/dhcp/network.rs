@@ -41,7 +41,7 @@ impl Network for DhcpDataPlane {
 
     fn rebuild_plan(&mut self, last_resolvers: &[IpAddr]) -> Arc<Plan> {
         let running = self.running.get();
-        let located = self.site.locate(&running.valid);
+        let located = self.site.find_router_and_node(&running.valid);
         let plan = located.map(|(router, node)| Plan::new(router, node, last_resolvers));
         let plan = Arc::new(plan.unwrap_or_default());
         set_dhcp_punt_filters(&self.server_frames, &self.client_frames, &plan);

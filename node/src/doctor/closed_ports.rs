@@ -16,7 +16,7 @@ const SYSCTL_DIRECTORIES: [&str; 4] = [
     "/usr/lib/sysctl.d",
 ];
 
-pub(super) fn check_closed_ports(site: &MachineConfig, check: &mut Check<'_>) {
+pub(super) fn check_kernel_ip_disabled(site: &MachineConfig, check: &mut Check<'_>) {
     let (Some(node), Some(node_toml)) = (&site.node, &site.node_toml_path) else {
         return check.skip("no port is configured");
     };
@@ -58,13 +58,13 @@ fn check_current_sysctls(device: &str, check: &mut Check<'_>) {
 }
 
 fn check_boot_sysctls(ports: &[&str], file: &Path, check: &mut Check<'_>) {
-    let open = ports_left_open(&boot_sysctl_text(), ports);
+    let open = devices_with_kernel_ip_enabled(&boot_sysctl_text(), ports);
     if open.is_empty() {
         return;
     }
     let generated = std::fs::read_to_string(file).unwrap_or_default();
     let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
-    let fix = if ports_left_open(&generated, ports).is_empty() {
+    let fix = if devices_with_kernel_ip_enabled(&generated, ports).is_empty() {
         format!("ln -sf {} /etc/sysctl.d/99-tandem.conf", file.display())
     } else {
         format!("start the node, and let it write {}", file.display())
@@ -73,7 +73,7 @@ fn check_boot_sysctls(ports: &[&str], file: &Path, check: &mut Check<'_>) {
     check.warn(found, fix);
 }
 
-fn ports_left_open<'a>(settings: &str, ports: &[&'a str]) -> Vec<&'a str> {
+fn devices_with_kernel_ip_enabled<'a>(settings: &str, ports: &[&'a str]) -> Vec<&'a str> {
     let present: BTreeSet<_> = settings.lines().collect();
     let is_open =
         |port: &&str| !boot_sysctls::sysctl_lines(port).all(|it| present.contains(it.as_str()));

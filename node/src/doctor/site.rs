@@ -83,7 +83,7 @@ impl MachineConfig {
             }
         };
         let name = bootstrap.local_member().map_or("", |it| it.name.as_str());
-        match crate::plan::locate(&valid, bootstrap.router.as_str(), name) {
+        match crate::plan::find_router_and_node(&valid, bootstrap.router.as_str(), name) {
             Ok((router, node)) => {
                 let devices = node.device_interfaces.iter();
                 let names = devices.map(|it| it.interface_name.clone());

@@ -15,7 +15,7 @@ const CONFLICT_HOLD_TIME: Duration = Duration::from_mins(1);
 const MAX_MISSED_ADVERTISEMENTS: u32 = 5;
 /// Conflicts are ignored for this long after a takeover, because packets of the previously active node may still be in
 /// flight.
-const IN_FLIGHT_GRACE: Duration = Duration::from_secs(1);
+const CONFLICT_GRACE_AFTER_TAKEOVER: Duration = Duration::from_secs(1);
 /// Minimum interval between defending announcements, so that two conflicting hosts do not flood the network. RFC 5227
 /// §2.4 specifies ten seconds for hosts; a gateway address needs a faster defence.
 const DEFEND_INTERVAL: Duration = Duration::from_secs(1);
@@ -55,7 +55,7 @@ impl HealthMonitor {
             };
             let status = statuses.iter().find(is_on).or(statuses.first());
             let since = status.and_then(|status| sole_active_since(status));
-            since.is_some_and(|since| claim.last_seen_at > since + IN_FLIGHT_GRACE)
+            since.is_some_and(|since| claim.last_seen_at > since + CONFLICT_GRACE_AFTER_TAKEOVER)
                 && now.saturating_since(claim.last_seen_at) < CONFLICT_HOLD_TIME
         });
         let Some(newest) = claims.last() else {
@@ -99,7 +99,7 @@ impl HealthMonitor {
 /// Since when this node has been the only active one: its takeover, or the end of the last dual-active conflict.
 fn sole_active_since(status: &GroupStatus) -> Option<Instant> {
     let last = status.last_transition?;
-    let conflict_over_at = status.conflict_over_at.unwrap_or_default();
+    let conflict_over_at = status.dual_active_ended_at.unwrap_or_default();
     (last.to == StateName::Active).then_some(conflict_over_at.max(last.decided_at))
 }
 
@@ -109,7 +109,8 @@ fn vrrpv2_routers(statuses: &[Arc<GroupStatus>], now: Instant) -> Vec<String> {
     let members = statuses.iter().flat_map(|status| &status.members);
     let received = members.filter_map(|member| Some((member, member.vrrpv2_router?)));
     let recent = received.filter(|(_, older)| {
-        let timeout = (older.interval * MAX_MISSED_ADVERTISEMENTS).max(IN_FLIGHT_GRACE);
+        let timeout =
+            (older.interval * MAX_MISSED_ADVERTISEMENTS).max(CONFLICT_GRACE_AFTER_TAKEOVER);
         now.saturating_since(older.last_seen_at) < timeout
     });
     let found = recent.map(|(member, older)| {

@@ -1,7 +1,7 @@
 //! Finds failed drills, and standby nodes that have not been active within the drill interval.
 
 use config::valid::RedundancyGroup;
-use ha::verdict::OverdueStandby;
+use ha::verdict::OverdueFailoverDrill;
 use raft_state::{ControlState, DrillOutcome, DrillReport, RoleChange};
 use types::{Name, NodeId};
 
@@ -15,7 +15,7 @@ pub(super) fn overdue_standby(
     (standby, name): (NodeId, &str),
     configured: &RedundancyGroup,
     now_ms: u64,
-) -> Option<OverdueStandby> {
+) -> Option<OverdueFailoverDrill> {
     let interval = configured.drill_interval?;
     let changes = state.role_changes();
     let taken = changes.iter().filter(|change| change.takeover.is_some());
@@ -33,7 +33,7 @@ pub(super) fn overdue_standby(
         .max();
     let oldest = changes.iter().map(|change| change.at_unix_ms).min();
     let days_inactive = now_ms.saturating_sub(last.or(oldest)?) / MILLIS_PER_DAY;
-    (days_inactive >= u64::from(interval)).then(|| OverdueStandby {
+    (days_inactive >= u64::from(interval)).then(|| OverdueFailoverDrill {
         name: name.to_owned(),
         days_inactive,
         was_never_active: last.is_none(),

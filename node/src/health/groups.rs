@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ha::verdict::{GroupFacts, OverdueStandby};
+use ha::verdict::{GroupFacts, OverdueFailoverDrill};
 use types::{Giid, Instant, Name, PeerState};
 use vrrp::{GroupStatus, MemberStatus, NeighborReachability, NeighborStatus, StateName};
 
@@ -26,16 +26,24 @@ impl HealthMonitor {
         let members = statuses.iter().flat_map(|status| {
             missing_advertisements(status, peer_active_epoch(status).is_some(), now)
         });
-        let members = members.chain(statuses.iter().flat_map(|it| with_lost_neighbor(it)));
+        let members = members.chain(
+            statuses
+                .iter()
+                .flat_map(|it| virtual_routers_with_lost_neighbor(it)),
+        );
         let missing = members.flat_map(|member| member.interfaces.iter().copied());
         let fabric = self.data_plane.fabric();
         fabric.set_missing_advertisements(missing.collect());
-        let isolated = statuses.iter().flat_map(|it| isolated_interfaces(it));
-        fabric.set_isolated(isolated.collect());
-        let answered = statuses.iter().flat_map(|status| verified_by_peer(status));
+        let isolated = statuses
+            .iter()
+            .flat_map(|it| interfaces_failing_link_check(it));
+        fabric.set_isolated_interfaces(isolated.collect());
+        let answered = statuses
+            .iter()
+            .flat_map(|status| virtual_routers_verified_by_peer(status));
         // A neighbour on one VLAN of a trunk proves nothing about the others.
         let answered = answered.filter(|member| member.interfaces.len() == 1);
-        fabric.set_peer_verified(answered.map(|member| member.giid).collect());
+        fabric.set_peer_verified_interfaces(answered.map(|member| member.giid).collect());
     }
 
     /// A comma-separated list of the devices on which probes to the virtual MAC address are lost, or `None` if there
@@ -75,7 +83,7 @@ impl HealthMonitor {
         &self,
         statuses: &[Arc<GroupStatus>],
         peer: Option<&Peer>,
-    ) -> Option<OverdueStandby> {
+    ) -> Option<OverdueFailoverDrill> {
         let mut groups = self.roles.iter().zip(statuses);
         groups.find_map(|(role, status)| self.overdue_standby_in(role, status, peer))
     }
@@ -85,14 +93,14 @@ impl HealthMonitor {
         role: &GroupRole,
         status: &GroupStatus,
         peer: Option<&Peer>,
-    ) -> Option<OverdueStandby> {
+    ) -> Option<OverdueFailoverDrill> {
         let standby = match (role.gate.active_epoch(), peer_active_epoch(status)) {
             (Some(_), None) => peer.map(|peer| (peer.id, peer.name.as_str()))?,
             (None, Some(_)) => (self.site.id, self.site.node.as_str()),
             (Some(_), Some(_)) | (None, None) => return None,
         };
         let running = self.running.get();
-        let (router, _) = self.site.locate(&running.valid).ok()?;
+        let (router, _) = self.site.find_router_and_node(&running.valid).ok()?;
         let configured = role.group_config(router)?;
         let state = self.cluster.control.state();
         let group = self.roles.display_label(role);
@@ -153,22 +161,24 @@ pub(super) fn advertisement_deadline(member: &MemberStatus) -> Option<Instant> {
 
 /// The virtual routers on whose device this standby node has lost a tracked neighbour, if the active node has lost
 /// fewer.
-fn with_lost_neighbor(status: &GroupStatus) -> impl Iterator<Item = &MemberStatus> {
+fn virtual_routers_with_lost_neighbor(status: &GroupStatus) -> impl Iterator<Item = &MemberStatus> {
     let is_worse = peer_active_epoch(status).is_some()
         && status.peer.is_some_and(|it| it.penalty < status.penalty);
-    with_tracked_neighbor(status, move |it| {
+    virtual_routers_with_tracked_neighbor(status, move |it| {
         is_worse && it.reachability == NeighborReachability::Lost
     })
 }
 
 /// The virtual routers whose link is known to work on the peer: their device has a tracked neighbour, and the standby
 /// peer reaches all its neighbours.
-fn verified_by_peer(status: &GroupStatus) -> impl Iterator<Item = &MemberStatus> {
+fn virtual_routers_verified_by_peer(status: &GroupStatus) -> impl Iterator<Item = &MemberStatus> {
     let peer = status.peer.filter(|peer| peer.state == PeerState::Backup);
-    with_tracked_neighbor(status, move |_| peer.is_some_and(|peer| peer.penalty == 0))
+    virtual_routers_with_tracked_neighbor(status, move |_| {
+        peer.is_some_and(|peer| peer.penalty == 0)
+    })
 }
 
-fn with_tracked_neighbor(
+fn virtual_routers_with_tracked_neighbor(
     status: &GroupStatus,
     counts: impl Fn(&NeighborStatus) -> bool,
 ) -> impl Iterator<Item = &MemberStatus> {
@@ -180,7 +190,8 @@ fn with_tracked_neighbor(
 
 /// The devices on which the active peer's advertisements do not arrive.
 pub(super) fn devices_without_advertisements(status: &GroupStatus, now: Instant) -> Vec<Name> {
-    let is_active_there = peer_active_epoch(status).is_some() || status.is_held_by_probes;
+    let is_active_there =
+        peer_active_epoch(status).is_some() || status.is_takeover_blocked_by_probes;
     let mut devices: Vec<_> = missing_advertisements(status, is_active_there, now)
         .map(|member| Name::from(member.device.as_str()))
         .collect();
@@ -207,7 +218,7 @@ pub(super) fn devices_with_filtered_advertisements(
 }
 
 /// The interfaces that fail their link check, or whose whole device does.
-fn isolated_interfaces(status: &GroupStatus) -> impl Iterator<Item = Giid> {
+fn interfaces_failing_link_check(status: &GroupStatus) -> impl Iterator<Item = Giid> {
     status.members.iter().flat_map(move |member| {
         let interfaces = member.interfaces.iter().copied();
         let is_isolated = move |it| status.link_checks.is_isolated(it);

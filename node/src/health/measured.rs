@@ -48,7 +48,7 @@ impl HealthMonitor {
     pub(super) fn unavailable_services(&self, interfaces_down: &[Name]) -> Vec<String> {
         let measured = self.measurements();
         let services = measured.services.into_iter();
-        let services = services.filter(|it| it.impact.is_local());
+        let services = services.filter(|it| it.impact.is_node_specific());
         let links = measured
             .links
             .into_iter()

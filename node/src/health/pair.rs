@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ha::drill::PacketCounts;
-use ha::readiness::{Assessment, ReadinessFacts};
+use ha::readiness::{ReadinessAssessment, ReadinessFacts};
 use ha::report::StatusReport;
 use ha::verdict::{
     LinkFacts, Maintenance, NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, WitnessFacts,
@@ -30,7 +30,7 @@ const PEER_GRACE_PERIOD: Duration = Duration::from_secs(4);
 impl HealthMonitor {
     pub(super) fn node_facts(
         &self,
-        (facts, assessment): (&ReadinessFacts, &Assessment),
+        (facts, assessment): (&ReadinessFacts, &ReadinessAssessment),
         groups: [&GroupStatus; 2],
         storage: StorageFacts,
         (drift, redundancy): (&DriftStatus, &[Arc<Redundancy>]),
@@ -65,19 +65,23 @@ impl HealthMonitor {
             conditions_failed: failed.map(|it| it.name.clone()).collect(),
             address_conflicts,
             kernel_addresses,
-            out_of_service: self.data_plane.interfaces().out_of_service(),
+            out_of_service: self.data_plane.interfaces().out_of_service_reasons(),
             needs_restart: restart::restart_reason(&self.startup_config, &valid, &self.site),
-            has_all_state: assessment.has_all_state(),
-            lag: facts.state.lag.max(drift.outbound.lag.now),
+            has_all_state: assessment.has_sessions_and_config(),
+            lag: facts.state_group.lag.max(drift.outbound.lag.now),
             pending: drift.outbound.pending,
             capacity: self.cluster.state.queue_capacity() as u64,
             generation: groups[1].generation,
-            republish_backlog: self.cluster.state.republish_backlog() as u64,
+            republish_backlog: self.cluster.state.pending_republish_count() as u64,
             recently_refused: drift.recently_refused,
             shards_different: drift.stats.comparison.different,
             verified_ago: since_check.zip(verified_ago).map(|(a, b)| a + b),
             storage,
-            has_waiting_candidates: self.cluster.control.cluster_generation().candidates_full,
+            has_waiting_candidates: self
+                .cluster
+                .control
+                .cluster_generation()
+                .is_candidate_config_list_full,
             traffic: self.traffic_faults(&mut history.recent_drops, now),
             routing: self.routing.get().faults.clone(),
         }
@@ -97,19 +101,19 @@ impl HealthMonitor {
             .map(|link| LinkFacts {
                 name: link.name.clone(),
                 up: link.up,
-                peer_receives: link.is_bidirectional,
-                loss_percent: link.scattered_loss_percent,
+                peer_receives_heartbeats: link.is_bidirectional,
+                loss_percent: link.sporadic_loss_percent,
             });
         let links: Vec<_> = links.collect();
         let peer_status = drift.status_of(peer.as_ref());
         let report = peer_status
             .filter(|peer| peer.is_fresh(now) && Some(peer.received_at) > history.peer_down_at);
         let running = report.map(|peer| peer.report.facts.running);
-        let differing_revision =
-            history.persistent_peer_revision(running.filter(|there| *there != local.running), now);
+        let differing_revision = history
+            .lasting_differing_peer_revision(running.filter(|there| *there != local.running), now);
         let has_invalid_datagrams =
-            history.has_invalid_datagrams(redundancy.first().map(Arc::as_ref), now);
-        let state_matches = peer_status.and_then(|peer| peer.state_matches);
+            history.has_invalid_ha_datagrams(redundancy.first().map(Arc::as_ref), now);
+        let committed_tables_match = peer_status.and_then(|peer| peer.state_matches);
         let statuses = || redundancy.iter().map(Arc::as_ref);
         let active_there = statuses().filter_map(peer_active_epoch).max();
         let fabric_worked_at = self.data_plane.fabric().last_working_at();
@@ -121,7 +125,7 @@ impl HealthMonitor {
             failed_drills: self.failed_drills(),
             groups: self.redundancy_group_facts(redundancy),
             is_fabric_down: self.roles.is_fabric_down(fabric_worked_at, now),
-            sees_other_router: statuses().any(|it| receives_advertisements(it, now)),
+            sees_other_vrrp_router: statuses().any(|it| receives_advertisements(it, now)),
             local,
             peer: peer.map(|peer| PeerFacts {
                 name: peer.name.to_string(),
@@ -138,7 +142,7 @@ impl HealthMonitor {
             }),
             witness: witness_facts(groups),
             links,
-            state_matches,
+            committed_tables_match,
             candidates: candidates.map(|(name, _)| name.clone()).collect(),
         }
     }
@@ -150,7 +154,7 @@ impl HealthMonitor {
         let mine = routers.find(|router| router.node(&self.site.node).is_some());
         let mode = mine.filter(|router| router.maintenance_mode);
         let state = self.cluster.control.state();
-        let now = self.site.maintenance_clock.now(&state, self.clock);
+        let now = self.site.maintenance_clock.now_unix_ms(&state, self.clock);
         let members = self.site.node_ids();
         let windows = state.maintenance_windows().active_at(now);
         let windows = windows.filter(|(node, _)| members.contains(node));
@@ -174,7 +178,7 @@ impl HealthState {
     ) -> StorageFacts {
         let damaged = self.damaged_stores.iter();
         StorageFacts {
-            free_percent: health.headroom.map(|room| room.free_percent()),
+            free_percent: health.disk_space.map(|room| room.free_percent()),
             write_error: facts.storage_error.clone(),
             damaged: damaged.map(|path| path.display().to_string()).collect(),
         }
@@ -182,7 +186,7 @@ impl HealthState {
 
     /// Returns `other`, the peer's running revision if it differs from this node's, once the difference has lasted
     /// longer than a commit takes to apply.
-    fn persistent_peer_revision(
+    fn lasting_differing_peer_revision(
         &mut self,
         other: Option<Revision>,
         now: Instant,
@@ -193,7 +197,7 @@ impl HealthState {
     }
 
     /// Whether invalid datagrams have recently arrived on the HA links.
-    fn has_invalid_datagrams(&mut self, redundancy: Option<&Redundancy>, now: Instant) -> bool {
+    fn has_invalid_ha_datagrams(&mut self, redundancy: Option<&Redundancy>, now: Instant) -> bool {
         let links = redundancy.iter().flat_map(|status| &status.links);
         let refused = links.map(|link| link.rejected_datagrams).sum();
         let (before, at) = &mut self.invalid_datagrams;
@@ -298,7 +302,7 @@ fn quorum_state(status: &GroupStatus) -> Quorum {
 }
 
 /// The time of the last session table audit, if it found all tables equal.
-pub(super) fn tables_verified_at(drift: &DriftStatus) -> Option<Instant> {
+pub(super) fn session_tables_verified_at(drift: &DriftStatus) -> Option<Instant> {
     let whole = drift.stats.comparison.verified_ago? == Duration::ZERO;
     drift.audited_at.filter(|_| whole)
 }

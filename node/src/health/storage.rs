@@ -38,7 +38,9 @@ impl HealthState {
     /// Logs when the low-disk-space alarm is raised or cleared. The store itself logs when it is blocked by a full
     /// disk.
     pub(super) fn check_disk_space(&mut self, storage: &StorageHealth) {
-        let Some(room) = storage.headroom else { return };
+        let Some(room) = storage.disk_space else {
+            return;
+        };
         let (percent, free_bytes) = (room.free_percent(), room.free_bytes);
         match self.disk_alarm.update(percent) {
             Some(DiskAlarmChange::Raised) => tracing::warn!(

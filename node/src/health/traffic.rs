@@ -34,7 +34,7 @@ impl HealthMonitor {
         let (measurements, running) = (Some(self.measurements()), self.running.get());
         let routing = self.routing.get();
         let forwards = self.roles.is_active() || self.roles.first().is_none();
-        let mut unreachable = routing.unreachable.iter().cloned();
+        let mut unreachable = routing.unreachable_names.iter().cloned();
         let mut names: Vec<_> = unreachable.by_ref().take(MAX_LISTED_NAMES).collect();
         if let more @ 1.. = unreachable.count() {
             names.push(format!("and {more} more"));

@@ -73,7 +73,7 @@ impl Actor for RouterAdvertActor {
 impl RouterAdvertActor {
     pub(super) fn new(context: LocalServicesContext) -> Self {
         Self {
-            plan_changes: context.plan_changes(),
+            plan_changes: context.config_and_topology_changes(),
             role_changes: context.roles.changes(),
             solicitations: context.punt.subscribe(PuntService::RouterDiscovery),
             by_interface: BTreeMap::new(),
@@ -84,7 +84,7 @@ impl RouterAdvertActor {
 
     fn configure(&mut self, now: Instant) {
         let (site, running) = (&self.context.site, self.context.running.get());
-        let Ok((_, node)) = site.locate(&running.valid) else {
+        let Ok((_, node)) = site.find_router_and_node(&running.valid) else {
             return;
         };
         let mut plans = plan::router_advertisements::compile(node, &self.context.punt.topology());

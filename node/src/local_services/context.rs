@@ -23,7 +23,7 @@ pub(crate) struct LocalServicesContext {
 impl LocalServicesContext {
     /// Returns a notifier for each new configuration and each new data plane topology, which also changes with devices
     /// and DHCP leases.
-    pub(super) fn plan_changes(&self) -> WatchedInputs {
+    pub(super) fn config_and_topology_changes(&self) -> WatchedInputs {
         WatchedInputs::default()
             .with(self.running.clone())
             .with(self.punt.topology_changes())
@@ -35,7 +35,7 @@ impl LocalServicesContext {
 pub(crate) struct ListenerStatus {
     pub(crate) is_listening: bool,
     /// Whether a hook may stop the listening program while this node is standby.
-    pub(crate) may_follow_role: bool,
+    pub(crate) may_stop_on_standby: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -26,7 +26,7 @@ const REPAIR_INTERVAL: Duration = Duration::from_secs(3);
 /// them.
 pub(crate) async fn prepare_host_links(valid: &Valid, site: &NodeIdentity) {
     delete_host_links().await;
-    if let Ok((_, node)) = site.locate(valid) {
+    if let Ok((_, node)) = site.find_router_and_node(valid) {
         let _reported_by_the_actor = ensure_interfaces(node).await;
     }
 }
@@ -79,7 +79,7 @@ impl Actor for HostLinks {
     async fn handle(&mut self, event: Event<()>, _: Instant) {
         let (site, running) = (&self.context.site, self.context.running.get());
         self.repair_at = None;
-        let Ok((router, node)) = site.locate(&running.valid) else {
+        let Ok((router, node)) = site.find_router_and_node(&running.valid) else {
             return;
         };
         if event != Event::Deadline {
@@ -111,7 +111,7 @@ impl HostLinks {
         Self {
             has_hooks,
             status,
-            plan_changes: context.plan_changes(),
+            plan_changes: context.config_and_topology_changes(),
             packets: context.punt.subscribe(PuntService::Host),
             link: ServiceLink::default(),
             repair_at: None,

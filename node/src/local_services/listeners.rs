@@ -44,7 +44,7 @@ pub(super) fn check_listeners(
         let ports = ports.or_insert_with(|| listening_ports(table));
         let listener = ListenerStatus {
             is_listening: ports.contains(&port),
-            may_follow_role: has_hooks && kind != HostServiceType::Ssh,
+            may_stop_on_standby: has_hooks && kind != HostServiceType::Ssh,
         };
         found.insert(format!("{name} ({table} {port})"), listener);
     }

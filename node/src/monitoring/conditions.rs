@@ -43,14 +43,14 @@ pub(super) fn current_conditions(ctx: &NodeView) -> Vec<FaultCondition> {
     found.check_api_sessions();
     if ctx.records.store_stats.get().is_dropping {
         let message = "metric samples are being dropped".to_owned();
-        found.add_for_node("metrics-dropped", "", message);
+        found.add_node_condition("metrics-dropped", "", message);
     }
     let committed = ctx.cluster.control.state();
     if let Some(ConfirmationState::Pending { until_unix_ms }) = committed.confirmation_state() {
         let revision = committed.revision().0.to_string();
         let until = cli::format_date(until_unix_ms);
         let message = alarm_message(&ctx.running_config.get(), &revision, &until);
-        found.add_router_wide("unconfirmed-commit", &revision, message);
+        found.add_router_condition("unconfirmed-commit", &revision, message);
     }
     found.conditions
 }
@@ -89,7 +89,7 @@ struct ConditionList<'a> {
 }
 
 impl ConditionList<'_> {
-    fn add_router_wide(
+    fn add_router_condition(
         &mut self,
         kind: &str,
         subject: &str,
@@ -110,20 +110,25 @@ impl ConditionList<'_> {
 
     fn check_api_sessions(&mut self) {
         let ctx = self.ctx;
-        let alone = ctx.web.hub_stats().unreplicated;
+        let alone = ctx.web.hub_stats().unreplicated_sessions;
         let valid = ctx.valid_config();
         let router = valid.router(&ctx.identity.router);
         let is_wanted =
             router.is_some_and(|it| it.api.replication != config::valid::Replication::Off);
         if alone > 0 && is_wanted && ctx.identity.peer().is_some() {
             let message = "recoverable WebSocket sessions are on this node only".to_owned();
-            self.add_for_node("api-sessions-unreplicated", "", message);
+            self.add_node_condition("api-sessions-unreplicated", "", message);
         }
     }
 
-    fn add_for_node(&mut self, kind: &str, subject: &str, message: String) -> &mut FaultCondition {
+    fn add_node_condition(
+        &mut self,
+        kind: &str,
+        subject: &str,
+        message: String,
+    ) -> &mut FaultCondition {
         let node = self.ctx.identity.node.clone();
-        let condition = self.add_router_wide(kind, subject, message);
+        let condition = self.add_router_condition(kind, subject, message);
         condition.key.node = Some(node);
         condition
     }
@@ -147,7 +152,8 @@ impl ConditionList<'_> {
             match self.conditions.iter_mut().find(|it| it.key.kind == kind) {
                 Some(first) => first.message.extend(["; ", &failed.found]),
                 None => {
-                    self.add_router_wide(kind, "", failed.found).next_step = Some(failed.next_step);
+                    self.add_router_condition(kind, "", failed.found).next_step =
+                        Some(failed.next_step);
                 }
             }
         }
@@ -164,7 +170,7 @@ impl ConditionList<'_> {
                 let message = format!("{report}; node {node} released {group} {at}");
                 // Each incident has its own alarm, so that one alarm ID never has different messages on the two nodes.
                 let time = format!("{group} on {node} at {}", report.ended_at);
-                self.add_router_wide("dual-active", &time, message);
+                self.add_router_condition("dual-active", &time, message);
             }
             // Skip this if the peer is down, which has its own alarm.
             let is_there = status.peer.is_some() || ctx.identity.peer().is_none();
@@ -173,13 +179,13 @@ impl ConditionList<'_> {
                 if other.bfd.is_none_or(|it| it.state != types::bfd::State::Up) {
                     let message =
                         format!("BFD with {} on {} is not up", other.address, other.device);
-                    self.add_for_node("other-router-bfd", &other.device, message);
+                    self.add_node_condition("other-router-bfd", &other.device, message);
                 }
             }
             let outlook = placement.get().next_action;
             if matches!(outlook, PlacementAction::RateLimited(_)) {
                 let message = format!("{group} has moved too often, and stays on node {node}");
-                self.add_router_wide("role-held", group, message);
+                self.add_router_condition("role-held", group, message);
             }
             if matches!(
                 outlook,
@@ -189,7 +195,7 @@ impl ConditionList<'_> {
                     | PlacementAction::AwaitWindow
             ) {
                 let message = format!("{group} is on node {node}: {outlook}");
-                self.add_router_wide("revert-pending", group, message);
+                self.add_router_condition("revert-pending", group, message);
             }
         }
     }
@@ -204,11 +210,11 @@ impl ConditionList<'_> {
                 "session processing threshold exceeded: {:.0} % on average, busiest {:.0} %, queue delay {waiting:.0} us",
                 load.average, load.busiest
             );
-            self.add_for_node("session-processing", "", message);
+            self.add_node_condition("session-processing", "", message);
         }
         if load.busiest_alarm.raised_for().is_some() {
             let message = format!("one session processor is {:.0} % busy", load.busiest);
-            self.add_for_node("session-processing-thread", "", message);
+            self.add_node_condition("session-processing-thread", "", message);
         }
         for (kind, what, percent, (trigger, clear)) in [
             ("memory", "memory", host.memory_percent, MEMORY_THRESHOLDS),
@@ -218,7 +224,7 @@ impl ConditionList<'_> {
             let reading = ThresholdLevel::from_percent(percent, trigger, clear);
             if reading != ThresholdLevel::Low {
                 let message = format!("{percent:.0} % of the machine's {what} in use");
-                self.add_for_node(kind, "", message).reading = reading;
+                self.add_node_condition(kind, "", message).reading = reading;
             }
         }
     }
@@ -232,7 +238,8 @@ impl ConditionList<'_> {
             if reading != ThresholdLevel::Low {
                 let (name, used, limit) = (&table.name, table.used, table.limit);
                 let message = format!("table {name} is {percent:.0} % full: {used} of {limit}");
-                self.add_router_wide("table-full", name, message).reading = reading;
+                self.add_router_condition("table-full", name, message)
+                    .reading = reading;
             }
         }
     }
@@ -240,7 +247,7 @@ impl ConditionList<'_> {
     fn check_members(&mut self) {
         let members = answer_members(self.ctx).members;
         for (kind, subject, message) in member_conditions(&members, self.ctx.clock.unix_millis()) {
-            self.add_router_wide(kind, subject, message);
+            self.add_router_condition(kind, subject, message);
         }
     }
 
@@ -249,9 +256,9 @@ impl ConditionList<'_> {
         for fault in &report.faults {
             let (kind, message) = (fault.kind.as_str(), fault.message.clone());
             if super::services::ROUTER_WIDE_ALARMS.contains(&kind) {
-                self.add_router_wide(kind, &fault.subject, message);
+                self.add_router_condition(kind, &fault.subject, message);
             } else {
-                self.add_for_node(kind, &fault.subject, message);
+                self.add_node_condition(kind, &fault.subject, message);
             }
         }
     }
@@ -260,10 +267,10 @@ impl ConditionList<'_> {
         for it in answer_interfaces(self.ctx).interfaces {
             if it.admin != "up" {
                 let message = format!("interface {} is administratively down", it.name);
-                self.add_for_node("interface-disabled", &it.name, message);
+                self.add_node_condition("interface-disabled", &it.name, message);
             } else if it.oper != "up" {
                 let message = format!("interface {} is operationally down", it.name);
-                self.add_for_node("interface-down", &it.name, message);
+                self.add_node_condition("interface-down", &it.name, message);
             }
         }
     }
@@ -273,12 +280,12 @@ impl ConditionList<'_> {
         let neighbors = routing.bgp_neighbors.iter();
         for it in neighbors.filter(|it| !is_established(it)) {
             let message = format!("BGP neighbour {} is not established", it.address);
-            self.add_router_wide("bgp-neighbor-down", &it.address, message);
+            self.add_router_condition("bgp-neighbor-down", &it.address, message);
         }
         let daemons = routing.daemons.iter();
         for it in daemons.filter(|it| it.process_id.is_none() && it.failures > 0) {
             let message = format!("{} has exited unexpectedly", it.name);
-            self.add_for_node("process-exited", &it.name, message);
+            self.add_node_condition("process-exited", &it.name, message);
         }
     }
 }

@@ -14,11 +14,11 @@ use types::Instant;
 
 use super::MonitoringContext;
 use super::commits::CommitTracker;
-use super::peer_losses::PeerLosses;
+use super::peer_losses::PeerSessionLosses;
 use super::state_changes::StateTracker;
 use crate::peer::replicator::{ExchangeOutcome, ReplicationStream};
 use crate::peer::rpc::{MAX_JOURNAL_BATCH, PeerClient, Request, UNREACHABLE_AFTER};
-use crate::records::{JournalInput, JournalSnapshot, Records};
+use crate::records::{JournalInput, JournalSnapshot, MonitoringStores};
 
 const FETCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for fetching the peer's journal before a local entry is written.
@@ -42,7 +42,7 @@ pub(super) fn start(
         records: ctx.records.clone(),
         peer: ctx.peer.clone(),
         last_seen_journal: Arc::default(),
-        peer_vector: ctx.records.peer_vector.subscribe(),
+        peer_vector: ctx.records.peer_version_vector.subscribe(),
     };
     view.replicator.spawn_stream(stream, subsystem);
     let actor = JournalActor {
@@ -59,7 +59,7 @@ pub(super) fn start(
         is_changed: false,
         state_tracker: StateTracker::default(),
         commits: CommitTracker::default(),
-        losses: PeerLosses::default(),
+        losses: PeerSessionLosses::default(),
         reported_drops: 0,
         audit_entry_count: 0,
     };
@@ -85,7 +85,7 @@ struct JournalActor {
     evaluator: AlarmEvaluator,
     state_tracker: StateTracker,
     commits: CommitTracker,
-    losses: PeerLosses,
+    losses: PeerSessionLosses,
     /// The number of entries dropped from the full input queue that the journal has already reported.
     reported_drops: u64,
     audit_entry_count: u64,
@@ -239,7 +239,7 @@ impl JournalActor {
         if std::mem::take(&mut self.is_changed) {
             self.snapshot.send_modify(|snapshot| {
                 snapshot.journal = Arc::new(self.journal.clone());
-                let view = JournalView::replay_sharing(&self.journal, &snapshot.view);
+                let view = JournalView::replay_reusing_events(&self.journal, &snapshot.view);
                 snapshot.view = Arc::new(view);
                 snapshot.audit_entry_count = self.audit_entry_count;
             });
@@ -250,7 +250,7 @@ impl JournalActor {
 /// Fetches the journal entries that this node lacks from the peer. A request carries the sender's version vector, so it
 /// also announces new entries: a node sends one when its own journal or the peer's vector has changed.
 struct JournalStream {
-    records: Records,
+    records: MonitoringStores,
     peer: PeerClient,
     last_seen_journal: Arc<Journal>,
     peer_vector: watch::Receiver<VersionVector>,

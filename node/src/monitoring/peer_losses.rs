@@ -9,23 +9,24 @@ use types::{Instant, Name};
 
 /// When an incident of session loss at an SVR peer ends: after the first duration without new losses, or after the
 /// second duration in total.
-const INCIDENT_END_AFTER: (Duration, Duration) = (Duration::from_secs(3), Duration::from_mins(1));
+const INCIDENT_IDLE_AND_MAX_TIME: (Duration, Duration) =
+    (Duration::from_secs(3), Duration::from_mins(1));
 /// The alarm for an SVR peer that loses sessions is raised at this many incidents within this time window.
 const ALARM_THRESHOLD: (usize, Duration) = (3, Duration::from_mins(10));
 
 /// Tracks session losses for each SVR peer router, by name.
 #[derive(Debug, Default)]
-pub(super) struct PeerLosses(BTreeMap<Name, PeerLossState>);
+pub(super) struct PeerSessionLosses(BTreeMap<Name, PeerLossState>);
 
 /// Session counts of one peer router: recovered sessions, then sessions whose recovery got no reply.
-type LossCounts = [u64; 2];
+type RecoveredAndLostCounts = [u64; 2];
 
 #[derive(Debug, Default)]
 struct PeerLossState {
     /// The peer's session loss counts that events have already reported.
-    reported_counts: LossCounts,
+    reported_counts: RecoveredAndLostCounts,
     /// The peer's session loss counts at the last poll.
-    last_counts: LossCounts,
+    last_counts: RecoveredAndLostCounts,
     /// When the session loss counts first and last increased during the current incident.
     incident_span: Option<(Instant, Instant)>,
     /// End times of recent incidents in which sessions were recovered. Missing replies alone may be a path failure,
@@ -33,17 +34,17 @@ struct PeerLossState {
     incident_end_times: Vec<Instant>,
 }
 
-impl PeerLosses {
+impl PeerSessionLosses {
     /// Returns an event for each incident of session loss at an SVR peer that has ended since the last poll.
     pub(super) fn poll_events(&mut self, paths: &[PathSnapshot], now: Instant) -> Vec<EventNote> {
-        let mut counts = BTreeMap::<_, LossCounts>::new();
+        let mut counts = BTreeMap::<_, RecoveredAndLostCounts>::new();
         for path in paths {
             let [recovered, lost] = counts.entry(&path.plan.peer).or_default();
             *recovered += path.counters.get(PathCounter::SessionRecovered);
             *lost += path.counters.get(PathCounter::SessionLost);
         }
         self.0.retain(|name, _| counts.contains_key(name));
-        let note = |(name, counts): (&Name, LossCounts)| {
+        let note = |(name, counts): (&Name, RecoveredAndLostCounts)| {
             let state = self.0.entry(name.clone()).or_default();
             let [back, lost] = state.update(counts, now)?;
             let text = format!(
@@ -75,7 +76,11 @@ impl PeerLosses {
 
 impl PeerLossState {
     /// Records the peer's current session loss counts, and returns an incident's totals once it has ended.
-    fn update(&mut self, counts @ [back, lost]: LossCounts, now: Instant) -> Option<LossCounts> {
+    fn update(
+        &mut self,
+        counts @ [back, lost]: RecoveredAndLostCounts,
+        now: Instant,
+    ) -> Option<RecoveredAndLostCounts> {
         self.incident_end_times
             .retain(|at| now < *at + ALARM_THRESHOLD.1);
         // The counts decrease when a commit removes a path.
@@ -86,7 +91,7 @@ impl PeerLossState {
             self.incident_span = (counts != self.reported_counts).then_some((first, now));
         }
         self.incident_span.take_if(|(first, last)| {
-            now >= (*last + INCIDENT_END_AFTER.0).min(*first + INCIDENT_END_AFTER.1)
+            now >= (*last + INCIDENT_IDLE_AND_MAX_TIME.0).min(*first + INCIDENT_IDLE_AND_MAX_TIME.1)
         })?;
         let before = std::mem::replace(&mut self.reported_counts, counts);
         self.incident_end_times
@@ -101,7 +106,7 @@ mod tests {
 
     #[test]
     fn three_peer_session_losses_in_ten_minutes_raise_an_alarm_until_one_expires() {
-        let mut losses = PeerLosses::default();
+        let mut losses = PeerSessionLosses::default();
         for (second, counts, reported, alarms) in [
             (0, [0, 0], None, 0),
             (1, [40, 0], None, 0),

@@ -20,7 +20,7 @@ use crate::peer::rpc::Request;
 use crate::process::format::millis;
 use crate::records::traffic::TrafficMeter;
 use crate::records::writer::{self, Archive, JournalWriter};
-use crate::records::{MetricStoreStats, RecordChannels};
+use crate::records::{MetricStoreStats, MonitoringStoreChannels};
 use crate::status::NodeView;
 use crate::status::readings::all_readings;
 
@@ -33,7 +33,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Starts the actors that fill [`crate::records`], and the thread that keeps their files in `directory`.
 pub(super) fn start(
     ctx: &MonitoringContext,
-    ends: RecordChannels,
+    ends: MonitoringStoreChannels,
     directory: PathBuf,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<()> {
@@ -68,11 +68,14 @@ pub(super) fn start(
 }
 
 /// The current metric readings to store, without the detailed series that no monitoring profile selects.
-fn readings_to_keep(ctx: &NodeView) -> Vec<Reading> {
+fn readings_to_store(ctx: &NodeView) -> Vec<Reading> {
     let valid = ctx.valid_config();
     let limits = valid.router(&ctx.identity.router).map(|it| &it.monitoring);
-    let kept =
-        |(metric, it): (Metric, Reading)| limits?.tier_of(metric, &it.series.labels).map(|_| it);
+    let kept = |(metric, it): (Metric, Reading)| {
+        limits?
+            .retention_tier_of(metric, &it.series.labels)
+            .map(|_| it)
+    };
     all_readings(ctx).into_iter().filter_map(kept).collect()
 }
 
@@ -147,7 +150,7 @@ impl MetricRecorder {
         // The first sample after a start or an interval change covers a shorter time.
         let step = u32::try_from(step.min(end - self.last_sample_end_s)).unwrap_or(u32::MAX);
         self.last_sample_end_s = end;
-        let readings = tiers.first().map(|_| readings_to_keep(view));
+        let readings = tiers.first().map(|_| readings_to_store(view));
         let readings = readings.unwrap_or_default();
         let refused_before = self.sampler.dropped_readings();
         let sample = self.sampler.sample(end, step, &readings);
@@ -156,7 +159,8 @@ impl MetricRecorder {
         let (site, room) = (view.identity.clone(), check_free_space(view));
         let write = move |archive: &mut Archive| {
             let limits = valid.router(&site.router).map(|it| &it.monitoring);
-            let tier_of = |it: &Series| limits?.tier_of(Metric::find(&it.metric)?, &it.labels);
+            let tier_of =
+                |it: &Series| limits?.retention_tier_of(Metric::find(&it.metric)?, &it.labels);
             let names = readings.iter().map(|it| &it.series);
             let store = archive.store(&site.node);
             let tier = |it: &Series| tier_of(it).unwrap_or(Tier::Short);

@@ -143,7 +143,7 @@ impl ServiceMonitor {
         Self {
             inputs: WatchedInputs::default()
                 .with(view.roles.changes())
-                .with(view.dhcp.dns_changes())
+                .with(view.dhcp.dns_status_changes())
                 .with(view.local_services.clone()),
             routing: view.routing.clone(),
             next_hops: Arc::default(),
@@ -229,9 +229,9 @@ impl ServiceMonitor {
                 self.expected_listeners.insert(name.clone());
                 self.report.listening_services.insert(name);
             } else if self.expected_listeners.contains(&name)
-                && (!listener.may_follow_role || self.view.roles.is_active())
+                && (!listener.may_stop_on_standby || self.view.roles.is_active())
             {
-                let impact = if listener.may_follow_role {
+                let impact = if listener.may_stop_on_standby {
                     FaultImpact::Shared
                 } else {
                     FaultImpact::Auxiliary
@@ -340,7 +340,7 @@ mod tests {
         };
         assert_eq!(fault.message, "the task 'placement' is stalled");
         assert_eq!(AlarmDefinition::for_kind(&fault.kind).kind, fault.kind);
-        assert!(fault.impact.is_local() && ha::measured::fault_penalty(&faults) > 0);
+        assert!(fault.impact.is_node_specific() && ha::measured::fault_penalty(&faults) > 0);
         assert_eq!(faults_after(20).await, faults);
         assert_eq!(faults_after(10).await, []);
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use alarms::{EntryPayload, EventNote, StateChange, Topic};
 
-use crate::records::PEER_PATH_PREFIX;
+use crate::records::PEER_PATH_EVENT_PREFIX;
 use crate::status::NodeView;
 use crate::status::interfaces::answer_interfaces;
 use crate::status::peers::answer_peers;
@@ -102,7 +102,7 @@ fn routing_states(ctx: &NodeView) -> Vec<ObservedState> {
     }
     for it in answer_peers(ctx).paths {
         let object = format!(
-            "{PEER_PATH_PREFIX} {} at {} by {}",
+            "{PEER_PATH_EVENT_PREFIX} {} at {} by {}",
             it.peer, it.destination, it.interface
         );
         all.push((Topic::Routing, object, format!("is {}", it.status)));

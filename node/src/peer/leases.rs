@@ -44,13 +44,16 @@ impl ReplicationStream for LeaseStream {
     }
 
     async fn exchange(&mut self) -> ExchangeOutcome {
-        let Some(update) = self.leases.next_update().await else {
+        let Some(update) = self.leases.next_update_for_peer().await else {
             return ExchangeOutcome::Failed;
         };
         let request = Request::Leases(update);
         let reply = self.peer.call(request, LEASE_UPDATE_TIMEOUT).await;
         let answer: Option<dhcp::Acknowledgement> = reply.ok().flatten();
-        match (answer.is_some(), self.leases.finish_exchange(answer).await) {
+        match (
+            answer.is_some(),
+            self.leases.finish_peer_exchange(answer).await,
+        ) {
             (false, _) => ExchangeOutcome::Failed,
             (true, false) => ExchangeOutcome::Partial,
             (true, true) => ExchangeOutcome::Complete,
@@ -58,6 +61,6 @@ impl ReplicationStream for LeaseStream {
     }
 
     async fn peer_lost(&mut self) {
-        self.leases.finish_exchange(None).await;
+        self.leases.finish_peer_exchange(None).await;
     }
 }

@@ -42,7 +42,7 @@ pub(crate) enum Request {
     /// Deletes the listed sessions that the peer owns. Reply: the number deleted, and the IDs of which it holds a
     /// replica.
     DeleteSessions(Vec<types::SessionId>),
-    /// Fetches the peer's index of address sets, and announces the digest of the sender's. Reply: `CopyIndex`.
+    /// Fetches the peer's index of address sets, and announces the digest of the sender's. Reply: `AddressListIndex`.
     AddressSetIndex(u64),
     /// Fetches a chunk of the address set with `checksum`, starting at range number `first`. Reply: `Option<Bytes>`.
     AddressSetRanges { checksum: u64, first: usize },

@@ -80,7 +80,7 @@ pub(crate) fn send(cluster: &raft::StateGroup, report: StatusReport) {
 }
 
 /// The latest status report from `node` and its arrival time; `None` if that time equals `known`.
-pub(crate) fn latest_if_new(
+pub(crate) fn latest_report_if_new(
     cluster: &raft::StateGroup,
     node: NodeId,
     known: Option<Instant>,

@@ -13,7 +13,7 @@ pub(crate) fn compile(bootstrap: &Bootstrap) -> ClusterPlan {
     let addresses = bootstrap.local_member().map(|it| it.addresses.clone());
     ClusterPlan {
         cluster_id: bootstrap.cluster.to_string(),
-        local_id: bootstrap.local,
+        local_id: bootstrap.local_id,
         members: bootstrap.members.iter().map(raft_member).collect(),
         membership_version: bootstrap.membership_version,
         listen: ListenSockets::Addresses(addresses.unwrap_or_default()),
@@ -37,18 +37,19 @@ pub(crate) fn compile(bootstrap: &Bootstrap) -> ClusterPlan {
                     ca_key_file: authority_key.clone(),
                     router: bootstrap.router.clone(),
                     heartbeat_key_file: heartbeat_key_file.clone(),
-                    timers: raft_timers(bootstrap),
-                    check_applicant,
+                    timers: configured_raft_timers(bootstrap),
+                    check_applicant: check_joining_member,
                 }),
             }),
             Security::InsecureLab => None,
         },
-        timing: raft_timing(bootstrap).with_rtt(Duration::from_millis(bootstrap.rtt_ms.into())),
+        timing: derived_raft_timing(bootstrap)
+            .with_rtt(Duration::from_millis(bootstrap.rtt_ms.into())),
         limits: raft_limits(bootstrap),
     }
 }
 
-fn raft_timers(bootstrap: &Bootstrap) -> TimerSettings {
+fn configured_raft_timers(bootstrap: &Bootstrap) -> TimerSettings {
     let millis = |timeout: Duration| u32::try_from(timeout.as_millis()).unwrap_or_default();
     TimerSettings {
         rtt_ms: bootstrap.rtt_ms,
@@ -58,7 +59,7 @@ fn raft_timers(bootstrap: &Bootstrap) -> TimerSettings {
 
 /// Checks that a joining node is named in the configuration, and that a witness is not. An unconfigured node could vote
 /// but not run.
-fn check_applicant(applicant: &JoinApplicant<'_>) -> Result<(), String> {
+fn check_joining_member(applicant: &JoinApplicant<'_>) -> Result<(), String> {
     let JoinApplicant { name, router, .. } = applicant;
     let Some(text) = applicant.configuration else {
         return Err("the cluster has no configuration yet: see the first node's log".to_owned());
@@ -82,7 +83,7 @@ fn check_applicant(applicant: &JoinApplicant<'_>) -> Result<(), String> {
 /// Derives the Raft timers from the configured election timeout. A leader counts as lost after twice the timeout, and
 /// an election starts one to two timeouts later. At least two heartbeats fit in a timeout; they are no more frequent
 /// than needed, because the interval also limits the time to connect.
-fn raft_timing(bootstrap: &Bootstrap) -> Timing {
+fn derived_raft_timing(bootstrap: &Bootstrap) -> Timing {
     let own = Timing::default();
     let control = |timeout: Duration| GroupTiming {
         heartbeat_interval: own.control.heartbeat_interval.min(timeout / 2),
@@ -97,7 +98,7 @@ fn raft_timing(bootstrap: &Bootstrap) -> Timing {
 
 fn raft_limits(bootstrap: &Bootstrap) -> Limits {
     let own = Limits::default();
-    let queue = bootstrap.replication_queue;
+    let queue = bootstrap.replication_queue_len;
     let queue = queue.and_then(|it| usize::try_from(it).ok());
     Limits {
         max_pending_changes: queue.unwrap_or(own.max_pending_changes),
@@ -138,7 +139,7 @@ addresses = [\"198.18.0.3:7400\"]
     fn election_timeout_setting_changes_only_the_control_group_timers() {
         let timing = |key: &str| {
             let text = format!("{key}\n{WITNESS_NODE_TOML}");
-            raft_timing(&config::bootstrap::read(&text).unwrap())
+            derived_raft_timing(&config::bootstrap::read(&text).unwrap())
         };
         let own = Timing::default();
         assert_eq!(timing(""), own);

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use config::schema::firewall::MAX_SET_DEPTH;
 use config::valid::{
-    Addresses, Firewall, FirewallRule, FlowConditions, IcmpType, IpProtocol, Node, Ports,
-    RateScope, Router, RuleAction, Term,
+    Addresses, Firewall, FirewallRule, FlowConditions, IcmpType, IpProtocol, Negatable, Node,
+    Ports, RateScope, Router, RuleAction,
 };
 use session::policy::{
     self as to, Condition, FlowMatch, Range, RangeSet, RateLimit, address_key, address_ranges,
-    interface_key, prefix_ranges, protocol_keys, transport_key,
+    interface_key, prefix_ranges, protocol_key_range, transport_key,
 };
 use types::{Name, Protocol};
 
@@ -190,7 +190,7 @@ impl<'a> FirewallCompiler<'a> {
 /// Compiles `terms` into a firewall match condition. `resolve` must return at least one set per value, because an empty
 /// list would match everything.
 fn compile_condition<T>(
-    terms: &[Term<T>],
+    terms: &[Negatable<T>],
     resolve: impl Fn(&T) -> Vec<Arc<RangeSet>>,
 ) -> Condition {
     let sets = |is_negated| {
@@ -220,8 +220,10 @@ fn union_of_sets(sets: impl IntoIterator<Item = Arc<RangeSet>>) -> RangeSet {
 
 fn protocol_ranges(protocol: IpProtocol) -> Vec<Arc<RangeSet>> {
     match protocol {
-        IpProtocol::Icmp => single_range_set([Protocol::ICMP, Protocol::ICMPV6].map(protocol_keys)),
-        IpProtocol::Number(number) => single_range_set([protocol_keys(number)]),
+        IpProtocol::Icmp => {
+            single_range_set([Protocol::ICMP, Protocol::ICMPV6].map(protocol_key_range))
+        }
+        IpProtocol::Number(number) => single_range_set([protocol_key_range(number)]),
     }
 }
 
@@ -229,7 +231,7 @@ fn protocol_ranges(protocol: IpProtocol) -> Vec<Arc<RangeSet>> {
 fn echo_request_ranges(kind: IcmpType) -> Vec<Arc<RangeSet>> {
     let v4 = (kind.v4 == Some(ECHO_REQUEST_TYPES.0)).then_some(Protocol::ICMP);
     let v6 = (kind.v6 == Some(ECHO_REQUEST_TYPES.1)).then_some(Protocol::ICMPV6);
-    single_range_set(v4.into_iter().chain(v6).map(protocol_keys))
+    single_range_set(v4.into_iter().chain(v6).map(protocol_key_range))
 }
 
 /// The addresses of all nodes of `router`, with derived link-local ones.

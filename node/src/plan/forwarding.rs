@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
-use config::bootstrap::{FastPathChoice, PortChoice};
+use config::bootstrap::{FastPathChoice, SocketKindChoice};
 use config::valid::{
     Authority, DeviceInterface, NetworkInterface, Node, Router, SessionProcessors,
 };
@@ -27,7 +27,7 @@ pub(crate) struct ProcessParams {
     /// A random seed, different at each start.
     pub(crate) seed: u64,
     pub(crate) cores: usize,
-    pub(crate) port: PortChoice,
+    pub(crate) port: SocketKindChoice,
     /// Whether and how established sessions are offloaded to XDP or TC.
     pub(crate) fast_path: FastPathChoice,
 }
@@ -39,7 +39,7 @@ impl ProcessParams {
         node: NodeId(1),
         seed: 0,
         cores: 1,
-        port: PortChoice::Raw,
+        port: SocketKindChoice::Raw,
         fast_path: FastPathChoice::Off,
     };
 }
@@ -57,8 +57,8 @@ pub(crate) fn compile(
         seed: process.seed,
         workers: worker_count(node.session_processors, process.cores),
         port_kind: match process.port {
-            PortChoice::Raw => PortKind::Raw,
-            PortChoice::Pnet => PortKind::Pnet,
+            SocketKindChoice::Raw => PortKind::Raw,
+            SocketKindChoice::Pnet => PortKind::Pnet,
         },
         fast_path: match process.fast_path {
             FastPathChoice::Auto => Some(FastPathPreference::Auto),

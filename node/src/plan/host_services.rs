@@ -100,7 +100,7 @@ impl HostServices {
                 if verdict == PuntVerdict::Ignore {
                     verdict = PuntVerdict::Deny;
                 }
-            } else if service.access.admits(candidate.tenant, flow.src.ip) {
+            } else if service.access.allows_sender(candidate.tenant, flow.src.ip) {
                 return PuntVerdict::AcceptClass(service.kind as u8);
             } else if service.is_enabled {
                 verdict = PuntVerdict::AcceptIfRuleAllows(service.kind as u8);

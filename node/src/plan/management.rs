@@ -36,7 +36,7 @@ pub(crate) fn api_settings(
         },
         peer_name,
         allowed_origins: origins.chain(api.allowed_origins.iter().cloned()).collect(),
-        also_listen: Vec::new(),
+        extra_listen_addresses: Vec::new(),
         requests_per_second: api.requests_per_second.into(),
         prometheus_enabled: api.prometheus,
     })
@@ -48,8 +48,8 @@ fn websocket_limits(api: &Api) -> Limits {
         offers_recovery: api.is_recovery_enabled,
         session_ttl: api.recovery_ttl,
         buffers: BufferLimits {
-            max_messages: api.recovery_messages.into(),
-            max_bytes: bytes(api.recovery_kib),
+            max_messages: api.max_replay_messages.into(),
+            max_bytes: bytes(api.max_replay_kib),
             soft_limit_bytes: bytes(api.queue_soft_kib),
             hard_limit_bytes: bytes(api.queue_hard_kib),
         },
@@ -59,8 +59,8 @@ fn websocket_limits(api: &Api) -> Limits {
             valid::Replication::Off => ReplicationMode::Off,
         },
         peer_ack_timeout: api.peer_ack_timeout,
-        handover_timeout: api.claim_wait,
-        max_recoveries: api.recoveries_per_address,
+        handover_timeout: api.handover_timeout,
+        max_recoveries_per_address: api.recoveries_per_address,
         ping_interval: api.ping_interval,
         idle_timeout: api.ping_interval + api.pong_timeout,
         max_connections: api.max_connections.into(),
@@ -94,7 +94,7 @@ pub(crate) fn collector_options(collector: &valid::Collector, signal: Signal) ->
 }
 
 /// The web page's saved reports.
-pub(crate) fn saved_reports(authority: &Authority) -> Vec<Report> {
+pub(crate) fn web_page_reports(authority: &Authority) -> Vec<Report> {
     let graph = |it: &Graph| ReportGraph {
         name: it.name.to_string(),
         metric: it.metric.id(),

@@ -31,7 +31,12 @@ pub(crate) fn compile(authority: &Authority, router: &Router, topology: &Topolog
         ..Plan::default()
     };
     for from in &authority.services {
-        for prefix in from.addresses.iter().copied().filter(valid::is_group_range) {
+        for prefix in from
+            .addresses
+            .iter()
+            .copied()
+            .filter(valid::is_multicast_prefix)
+        {
             plan.services.insert(prefix, multicast_service(from));
         }
     }
@@ -89,7 +94,7 @@ fn membership_link_plan(from: &MembershipInterface, interface: &Interface) -> (L
     };
     let plan = LinkPlan {
         is_upstream: from.is_upstream,
-        is_legacy: from.is_legacy,
+        uses_older_version: from.uses_igmpv2_or_mldv1,
         query_interval: from.query_interval,
         active_sender: MessageBuilder {
             mac: interface.forwarding_mac(ip),

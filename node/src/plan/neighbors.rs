@@ -6,30 +6,30 @@ use config::valid::{Bfd, DeviceInterface, Node, RedundancyGroup, Router};
 use vrrp::{BfdPlan, NeighborPlan};
 
 use super::other_node;
-use super::redundancy::{DevicesInService, member_devices, vrrp_device_of};
+use super::redundancy::{DevicesByInterface, member_devices, vrrp_device_of};
 use crate::probe::find_on_link_source;
 
 /// The probe plans of `node` for `group`: its tracked neighbours and, with BFD, the peer node.
 pub(crate) fn compile(
     (router, node): (&Router, &Node),
     group: &RedundancyGroup,
-    found: &DevicesInService,
+    found: &DevicesByInterface,
 ) -> Vec<NeighborPlan> {
-    let tracked = group.tracked.iter().filter_map(|tracked| {
+    let tracked = group.tracked_hosts.iter().filter_map(|tracked| {
         let next = tracked.gateway.unwrap_or(tracked.address);
         Some(NeighborPlan {
             address: tracked.address,
             gateway: tracked.gateway,
             tcp_port: tracked.tcp_port,
             http_path: tracked.http_path.clone(),
-            weight: if tracked.is_other_router {
+            weight: if tracked.is_vrrp_peer {
                 0
             } else {
                 tracked.weight
             },
-            is_other_router: tracked.is_other_router,
+            is_other_router: tracked.is_vrrp_peer,
             bfd: tracked.bfd.map(bfd_plan),
-            ..basic_probe(next, node, found)?
+            ..arp_or_nd_probe_plan(next, node, found)?
         })
     });
     let peer = other_node(router, node).filter(|_| group.bfd.is_some());
@@ -38,14 +38,18 @@ pub(crate) fn compile(
         Some(NeighborPlan {
             is_other_router: true,
             bfd: group.bfd.map(bfd_plan),
-            ..basic_probe(lowest_utility_address(device)?, node, found)?
+            ..arp_or_nd_probe_plan(lowest_utility_address(device)?, node, found)?
         })
     });
     tracked.chain(there).collect()
 }
 
 /// A plan that probes `address` only by ARP or Neighbor Discovery, with weight 0; `None` if it is not on-link.
-fn basic_probe(address: IpAddr, node: &Node, found: &DevicesInService) -> Option<NeighborPlan> {
+fn arp_or_nd_probe_plan(
+    address: IpAddr,
+    node: &Node,
+    found: &DevicesByInterface,
+) -> Option<NeighborPlan> {
     let link = find_on_link_source(address, node)?;
     let (resolved, vlan) = (device_by_name(&link.device, node, found), link.vlan);
     Some(NeighborPlan {
@@ -78,7 +82,7 @@ const fn bfd_plan(bfd: Bfd) -> BfdPlan {
 }
 
 /// Looks up an in-service device of the data plane by its Linux name.
-fn device_by_name(name: &str, node: &Node, found: &DevicesInService) -> Option<vrrp::Device> {
+fn device_by_name(name: &str, node: &Node, found: &DevicesByInterface) -> Option<vrrp::Device> {
     let devices = node.device_interfaces.iter();
     devices
         .filter(|device| device.interface_name == name)

@@ -24,13 +24,13 @@ pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> sv
         Some((it.name.clone(), secrets))
     };
     svr::Plan {
-        name: router.peering_name.clone(),
-        router: router.name.clone(),
+        peering_name: router.peering_name.clone(),
+        router_name: router.name.clone(),
         recovery: match authority.session_recovery {
-            SessionRecovery::Disabled => svr::RecoveryDetection::Disabled,
-            SessionRecovery::PacketBased => svr::RecoveryDetection::PacketBased,
+            SessionRecovery::Disabled => svr::LostSessionDetection::Disabled,
+            SessionRecovery::PacketBased => svr::LostSessionDetection::PacketBased,
             SessionRecovery::InactivityBased(timeout) => {
-                svr::RecoveryDetection::InactivityBased(timeout)
+                svr::LostSessionDetection::InactivityBased(timeout)
             }
         },
         paths: adjacencies.filter_map(path).collect(),
@@ -46,10 +46,10 @@ pub(super) fn path_preference(
 ) -> svr::PathPreference {
     let mut policies = authority.service_policies.iter();
     let policy = policies.find(|it| Some(&it.name) == service.policy.as_ref());
-    let policy = policy.map(|it| &it.paths);
+    let policy = policy.map(|it| &it.path_policy);
     svr::PathPreference {
         peers: peers.to_vec(),
-        vector_costs: policy.map(|it| it.vectors.clone()).unwrap_or_default(),
+        path_label_costs: policy.map(|it| it.vectors.clone()).unwrap_or_default(),
         sla: policy.and_then(|it| it.limits).map(|limits| svr::Sla {
             max_latency: limits.latency,
             max_jitter: limits.jitter,
@@ -79,7 +79,7 @@ fn security_policy(from: &Security) -> Arc<svr::SecurityPolicy> {
     Arc::new(svr::SecurityPolicy {
         name: from.name.clone(),
         keys: keys.collect(),
-        is_time_based: from.is_time_based,
+        signatures_expire: from.has_timestamped_signatures,
         encrypts_attributes: from.encrypt,
     })
 }
@@ -92,10 +92,10 @@ fn path_plan(from: &Adjacency, security: Arc<svr::SecurityPolicy>) -> svr::PathP
         local: from.local,
         remote: from.remote,
         gateway: from.gateway,
-        vector: from.vector.clone(),
+        path_label: from.vector.clone(),
         cost: from.cost,
         responder_ports: from.ports.clone(),
-        max_waypoints: from.max_waypoints as usize,
+        max_sessions: from.max_waypoints as usize,
         nat_keepalive_interval: Some(from.nat_keepalive).filter(|it| !it.is_zero()),
         timers: svr::PathTimers {
             desired_min_tx: from.bfd.desired_tx_interval,
@@ -103,7 +103,7 @@ fn path_plan(from: &Adjacency, security: Arc<svr::SecurityPolicy>) -> svr::PathP
             detect_mult: from.bfd.multiplier,
             hold_down: from.hold_down,
             test_interval: from.link_test_interval,
-            probes_per_test: from.link_test_length,
+            probes_per_test: from.probes_per_link_test,
         },
         security,
     }

@@ -6,24 +6,24 @@ use std::time::Duration;
 
 use config::bootstrap::Bootstrap;
 use config::valid::{
-    DeviceInterface, ForwardFlooded, NetworkInterface, Node, RedundancyGroup, RevertPolicy, Router,
-    Vrrp,
+    DeviceInterface, NetworkInterface, Node, RedundancyGroup, RevertPolicy, Router,
+    StandbyFloodForwarding, Vrrp,
 };
 use forwarding::{Device, FabricLink, FabricPlan};
 use ha::placement::{FailbackPolicy, HourWindow};
 use types::{Epoch, Giid, GroupId, Name, NodeId};
 use vrrp::{GroupPlan, GroupSettings, LinkPlan};
-use wire::PairKey;
+use wire::SharedHmacKey;
 use wire::vrrp::ChecksumForm;
 
 use super::virtual_routers;
 
 /// Minimum time after startup during which a node does not become active, so that it can first receive its peer's
 /// advertisements.
-const MIN_START_HOLD: Duration = Duration::from_millis(200);
+const MIN_STARTUP_HOLD_TIME: Duration = Duration::from_millis(200);
 
 /// The devices that the data plane has in service, by network-interface.
-pub(crate) type DevicesInService = BTreeMap<Giid, Device>;
+pub(crate) type DevicesByInterface = BTreeMap<Giid, Device>;
 
 /// The redundancy groups that this node runs, and the group to which each interface belongs.
 #[derive(Clone, Debug, Default)]
@@ -117,9 +117,9 @@ pub(crate) fn compile(
     bootstrap: &Bootstrap,
     (router, node): (&Router, &Node),
     (group_id, group): (GroupId, &RedundancyGroup),
-    found: &DevicesInService,
+    found: &DevicesByInterface,
     initial_epoch: Epoch,
-    (peer, heartbeat_key): (Option<NodeId>, &PairKey),
+    (peer, heartbeat_key): (Option<NodeId>, &SharedHmacKey),
 ) -> Option<GroupPlan> {
     let settings = group_settings((router, node), group, found)?;
     // RFC 9568 §6.4.1: the address owner becomes Active without waiting for advertisements.
@@ -130,7 +130,7 @@ pub(crate) fn compile(
         settings.interval * 4
     };
     Some(GroupPlan {
-        node: bootstrap.local,
+        node: bootstrap.local_id,
         group: group.name.clone(),
         group_id,
         settings,
@@ -142,7 +142,7 @@ pub(crate) fn compile(
         heartbeat_key: heartbeat_key.clone(),
         cluster: bootstrap.cluster.to_string(),
         initial_epoch,
-        start_hold: listens.max(MIN_START_HOLD),
+        start_hold: listens.max(MIN_STARTUP_HOLD_TIME),
         // keepalived and FRR reject checksums without the pseudo-header, and may share a network with this pair.
         checksum: ChecksumForm::PseudoHeader,
     })
@@ -152,7 +152,7 @@ pub(crate) fn compile(
 pub(crate) fn group_settings(
     (router, node): (&Router, &Node),
     group: &RedundancyGroup,
-    found: &DevicesInService,
+    found: &DevicesByInterface,
 ) -> Option<GroupSettings> {
     // Validation made these equal for all members of the group on one node.
     let vrrp = member_devices(group, node).find_map(|device| device.vrrp)?;
@@ -165,17 +165,17 @@ pub(crate) fn group_settings(
             .flat_map(|device| virtual_routers::for_device(device, found))
             .collect(),
         peer_sources: peer_source_addresses(router, &node.name),
-        forward_flooded: match group.forward_flooded {
-            ForwardFlooded::Never => vrrp::ForwardFlooded::Never,
-            ForwardFlooded::Suspect => vrrp::ForwardFlooded::Suspect,
-            ForwardFlooded::Always => vrrp::ForwardFlooded::Always,
+        forward_flooded: match group.standby_flood_forwarding {
+            StandbyFloodForwarding::Never => vrrp::ForwardFlooded::Never,
+            StandbyFloodForwarding::Suspect => vrrp::ForwardFlooded::Suspect,
+            StandbyFloodForwarding::Always => vrrp::ForwardFlooded::Always,
         },
     })
 }
 
 pub(super) fn vrrp_device_of(
     interface: &NetworkInterface,
-    found: &DevicesInService,
+    found: &DevicesByInterface,
 ) -> Option<vrrp::Device> {
     let device = found.get(&interface.giid)?;
     Some(vrrp::Device {
@@ -215,7 +215,7 @@ fn peer_source_addresses(router: &Router, local: &Name) -> Vec<IpAddr> {
 pub(crate) fn fabric_plan(
     bootstrap: &Bootstrap,
     group: &Name,
-    heartbeat_key: &PairKey,
+    heartbeat_key: &SharedHmacKey,
     incarnation: u32,
 ) -> FabricPlan {
     let links = bootstrap.ha_links.iter().map(|link| FabricLink {
@@ -228,7 +228,7 @@ pub(crate) fn fabric_plan(
         cluster: bootstrap.cluster.to_string(),
         group: group.to_string(),
         key: heartbeat_key.clone(),
-        node: (bootstrap.local, incarnation),
+        node: (bootstrap.local_id, incarnation),
     }
 }
 

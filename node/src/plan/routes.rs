@@ -25,10 +25,10 @@ pub(crate) struct RoutingIntent {
     /// Interfaces that only the other node has.
     pub(crate) peer_only_interfaces: Vec<Giid>,
     /// Static routes that depend on neither gateway tracking nor recursive resolution.
-    pub(crate) fixed_routes: Vec<routing::StaticRoute>,
+    pub(crate) unconditional_routes: Vec<routing::StaticRoute>,
     /// Recursive and tracked static routes, each with whether its gateway is tracked.
-    pub(crate) dependent_routes: Vec<(DependentRoute, bool)>,
-    /// The FIB computed from the connected routes and `fixed_routes`.
+    pub(crate) recursive_and_tracked_routes: Vec<(DependentRoute, bool)>,
+    /// The FIB computed from the connected routes and `unconditional_routes`.
     pub(crate) configured_routes: ComputedRoutes,
 }
 
@@ -39,7 +39,7 @@ impl RoutingIntent {
         let placement = router.protocols.as_ref().map(|it| it.placement);
         let statics = router.static_routes.iter();
         let fixed = statics.clone().filter(|it| dependent_route(it).is_none());
-        let fixed_routes: Vec<_> = fixed
+        let unconditional_routes: Vec<_> = fixed
             .filter_map(|it| static_route(it, &node.name))
             .collect();
         let dependent = statics.filter_map(|it| Some((dependent_route(it)?, it.is_tracked)));
@@ -54,11 +54,11 @@ impl RoutingIntent {
             protocols: router.protocols.clone(),
             punt_interfaces: interfaces.iter().filter_map(punt_of).collect(),
             interface_names: names.collect(),
-            configured_routes: routing::compute(&connected, &fixed_routes),
+            configured_routes: routing::compute(&connected, &unconditional_routes),
             connected,
             peer_only_interfaces,
-            fixed_routes,
-            dependent_routes: dependent.collect(),
+            unconditional_routes,
+            recursive_and_tracked_routes: dependent.collect(),
         }
     }
 }

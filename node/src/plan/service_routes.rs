@@ -7,7 +7,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use config::valid::{
-    Authority, Delivery, NetworkInterface, NextHop, Node, PoolType, Router, Service, ServiceRoute,
+    Authority, ForwardingMethod, NetworkInterface, NextHop, Node, PoolType, Router, Service,
+    ServiceRoute,
 };
 use ipnet::IpNet;
 use session::policy as to;
@@ -81,8 +82,8 @@ impl<'a> ServiceResolver<'a> {
             .first()
             .map(|it| (&it.delivery, it.options.nat_target))
         {
-            Some((Delivery::LearnedRoutes, None)) => to::Route::Fib,
-            Some((Delivery::Peers(peers), _)) => to::Route::SvrPeers(
+            Some((ForwardingMethod::LearnedRoutes, None)) => to::Route::Fib,
+            Some((ForwardingMethod::Peers(peers), _)) => to::Route::SvrPeers(
                 super::peers::path_preference(self.authority, service, peers),
             ),
             Some(_) | None => to::Route::ServiceRoutes(to::RouteSet {
@@ -98,7 +99,7 @@ impl<'a> ServiceResolver<'a> {
         let priority = match &options.vector {
             Some(vector) => {
                 let vectors =
-                    super::peers::path_preference(self.authority, service, &[]).vector_costs;
+                    super::peers::path_preference(self.authority, service, &[]).path_label_costs;
                 let listed = vectors.iter().find(|(name, _)| name == vector);
                 listed.map_or(Some(UNLISTED_VECTOR_PRIORITY), |(_, cost)| *cost)?
             }
@@ -113,8 +114,10 @@ impl<'a> ServiceResolver<'a> {
             target: options.nat_target,
             target_port: options.port_target,
             next_hops: match &route.delivery {
-                Delivery::NextHops(hops) => Some(hops.iter().filter_map(next_hop).collect()),
-                Delivery::LearnedRoutes | Delivery::Peers(_) => None,
+                ForwardingMethod::NextHops(hops) => {
+                    Some(hops.iter().filter_map(next_hop).collect())
+                }
+                ForwardingMethod::LearnedRoutes | ForwardingMethod::Peers(_) => None,
             },
         })
     }

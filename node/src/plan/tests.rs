@@ -151,8 +151,8 @@ fn vrrp_plan_has_the_configured_mac_garp_interval_and_tiebreaker() {
     let (router, node) = first_node(&valid);
     let group = (GroupId::First, &router.redundancy_groups[0]);
     let (found, key) = (
-        redundancy::DevicesInService::new(),
-        wire::PairKey::default(),
+        redundancy::DevicesByInterface::new(),
+        wire::SharedHmacKey::default(),
     );
     let plan = redundancy::compile(
         &bootstrap,
@@ -205,7 +205,7 @@ fn static_route_to_an_interface_compiles_to_an_on_link_target() {
     );
     let (router, node) = first_node(&valid);
     let targets = routes::RoutingIntent::of(router, node)
-        .fixed_routes
+        .unconditional_routes
         .into_iter()
         .map(|it| it.target);
     assert_eq!(
@@ -245,7 +245,7 @@ fn websocket_limits_use_defaults_unless_configured() {
         },
         replication: recovery::ReplicationMode::Async,
         handover_timeout: Duration::from_millis(444),
-        max_recoveries: 5,
+        max_recoveries_per_address: 5,
         ping_interval: Duration::from_secs(6),
         idle_timeout: Duration::from_secs(13),
         ..recovery::Limits::default()
@@ -288,7 +288,7 @@ fn api_telemetry_and_report_settings_reach_their_plans() {
             .unwrap(),
             "/etc/noc.pem"
         );
-        let reports = management::saved_reports(valid.authority());
+        let reports = management::web_page_reports(valid.authority());
         assert_eq!(reports[0].graphs[0].node_name.as_deref(), Some("b"));
     }
 }

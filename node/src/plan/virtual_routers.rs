@@ -6,21 +6,21 @@ use config::valid::{DeviceInterface, NetworkInterface, Vrrp};
 use types::VlanId;
 use vrrp::{Family, MemberPlan, VirtualAddresses};
 
-use super::redundancy::{DevicesInService, vrrp_device_of};
+use super::redundancy::{DevicesByInterface, vrrp_device_of};
 
 /// Compiles the VRRP virtual routers of `device`. A device without any address gets an IPv4 one, which tracks its link.
-pub(super) fn for_device(device: &DeviceInterface, found: &DevicesInService) -> Vec<MemberPlan> {
+pub(super) fn for_device(device: &DeviceInterface, found: &DevicesByInterface) -> Vec<MemberPlan> {
     let [v4, v6] =
         [Family::V4, Family::V6].map(|family| virtual_router_plan(device, family, found));
-    let v6 = v6.filter(|it| !it.announced.is_empty());
-    let v4 = v4.filter(|it| !it.announced.is_empty() || v6.is_none());
+    let v6 = v6.filter(|it| !it.announced_addresses.is_empty());
+    let v4 = v4.filter(|it| !it.announced_addresses.is_empty() || v6.is_none());
     v4.into_iter().chain(v6).collect()
 }
 
 fn virtual_router_plan(
     device: &DeviceInterface,
     family: Family,
-    found: &DevicesInService,
+    found: &DevicesByInterface,
 ) -> Option<MemberPlan> {
     let vrrp = device.vrrp?;
     let interfaces = device.network_interfaces.iter();
@@ -62,7 +62,7 @@ fn virtual_router_plan(
         vrid: vrrp.vrid,
         mac,
         advertises: can_advertise && device.advertising_interface().is_some(),
-        announced: announcements(device, vrrp, is_of_family),
+        announced_addresses: announcements(device, vrrp, is_of_family),
         max_refresh_interval: vrrp.max_garp_interval,
         local_addresses: own.filter(is_of_family).collect(),
         unicast_peers: unicast_peers.filter(is_of_family).collect(),

@@ -24,7 +24,7 @@ struct ClockReference {
 
 impl MaintenanceClock {
     /// The Unix time in milliseconds at which to evaluate the maintenance windows of `state`.
-    pub(crate) fn now(&self, state: &ControlState, clock: Clock) -> u64 {
+    pub(crate) fn now_unix_ms(&self, state: &ControlState, clock: Clock) -> u64 {
         let records = state.maintenance_windows();
         let (unix_ms, at) = (clock.unix_millis(), clock.now());
         let mut reference = self.0.lock();

@@ -10,7 +10,7 @@ use runtime::watch;
 use types::{Name, NodeId};
 
 use super::maintenance_clock::MaintenanceClock;
-use crate::plan::{NotConfigured, locate};
+use crate::plan::{NotConfigured, find_router_and_node};
 
 /// This node's identity (router, name and member ID), with a live view of the cluster's members.
 #[derive(Clone, Debug)]
@@ -37,18 +37,18 @@ impl NodeIdentity {
         Self {
             router: bootstrap.router.to_string(),
             node: node.unwrap_or_default(),
-            id: bootstrap.local,
+            id: bootstrap.local_id,
             maintenance_clock: MaintenanceClock::default(),
             members,
         }
     }
 
     /// Looks up this router and this node in the configuration `valid`.
-    pub(crate) fn locate<'a>(
+    pub(crate) fn find_router_and_node<'a>(
         &self,
         valid: &'a Valid,
     ) -> Result<(&'a Router, &'a Node), NotConfigured> {
-        locate(valid, &self.router, &self.node)
+        find_router_and_node(valid, &self.router, &self.node)
     }
 
     /// The other node of the pair, if there is one.

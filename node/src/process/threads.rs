@@ -20,7 +20,7 @@ use host::HostUsage;
 use load::ProcessorLoad;
 use peak::DailyPeak;
 
-pub(crate) use host::numbers_after;
+pub(crate) use host::numbers_after_label;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const AVERAGING_WINDOW: Duration = Duration::from_secs(5);

@@ -8,7 +8,7 @@ use types::alarm::Severity;
 use types::{Epoch, Instant};
 use vrrp::StateName;
 
-use super::{RateClass, Records};
+use super::{MonitoringStores, RateClass};
 use crate::process::format;
 use crate::roles::switchover::GroupRole;
 
@@ -17,7 +17,7 @@ const MAX_FLAP_DURATION: Duration = Duration::from_secs(2);
 
 /// Records the events of one redundancy group.
 pub(crate) struct RoleEventLog {
-    records: Records,
+    records: MonitoringStores,
     role: GroupRole,
     data_plane: forwarding::Handle,
     down_since: BTreeMap<String, Instant>,
@@ -25,7 +25,7 @@ pub(crate) struct RoleEventLog {
 
 impl RoleEventLog {
     pub(crate) const fn new(
-        records: Records,
+        records: MonitoringStores,
         role: GroupRole,
         data_plane: forwarding::Handle,
     ) -> Self {
@@ -46,7 +46,7 @@ impl RoleEventLog {
         let name = &self.role.name;
         let message = format!("redundancy-group {name} is {to} here, epoch {epoch}: {cause}");
         let change = StateChange::Role {
-            group: self.event_group(),
+            group: self.redundancy_group_info(),
             from: from.to_string(),
             to: to.to_string(),
             epoch: epoch.to_string(),
@@ -64,7 +64,7 @@ impl RoleEventLog {
         };
         let name = &self.role.name;
         let message = format!("redundancy-group {name} is active on the other node {state}");
-        let group = self.event_group();
+        let group = self.redundancy_group_info();
         let change = StateChange::Conflict { group, is_over };
         let category = (Topic::Ha, severity);
         self.write_rate_limited(RateClass::RoleChange, category, &message, change);
@@ -92,7 +92,7 @@ impl RoleEventLog {
         }
     }
 
-    fn event_group(&self) -> GroupInfo {
+    fn redundancy_group_info(&self) -> GroupInfo {
         let status = self.role.redundancy.status();
         let routers = status.members.iter().map(|member| VirtualRouter {
             interface: format::interface_display_name(&self.data_plane, member.giid),

@@ -114,7 +114,7 @@ struct ConfiguredNames {
 fn routes_by_egress(router: &Router) -> BTreeMap<(Name, Giid), Name> {
     let mut all = BTreeMap::new();
     for route in router.service_routes.iter().rev() {
-        if let config::valid::Delivery::NextHops(hops) = &route.delivery {
+        if let config::valid::ForwardingMethod::NextHops(hops) = &route.delivery {
             for hop in hops {
                 all.insert((route.service.clone(), hop.via.giid), route.name.clone());
             }
@@ -273,7 +273,7 @@ impl Actor for TrafficMeter {
             samples.push_back((now - std::mem::replace(&mut self.sampled_at, now), sample));
             samples.drain(..samples.len().saturating_sub(AVERAGED_SAMPLES));
             let valid = &self.running.get().valid;
-            let located = self.site.locate(valid);
+            let located = self.site.find_router_and_node(valid);
             let names =
                 located.map(|(router, node)| ConfiguredNames::of(valid.authority(), router, node));
             let names = names.unwrap_or_default();

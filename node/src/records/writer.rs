@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use types::Instant;
 use types::retention::{Retention, Tier};
 
-use super::Records;
+use super::MonitoringStores;
 
 /// The minimum time between two writes of the journal file, so that many operator requests cannot starve the Raft log
 /// of disk I/O.
@@ -47,7 +47,7 @@ impl Archive {
     /// Deletes expired metric samples from all stores, and returns their remaining size in bytes.
     pub(crate) fn delete_expired_samples(&mut self, now: u64, tiers: &[Retention]) -> u64 {
         for (node, store) in &mut self.stores {
-            if let Err(error) = store.discard_future(now, tiers) {
+            if let Err(error) = store.discard_future_frames(now, tiers) {
                 tracing::debug!(%error, node, "cannot discard metric samples from a future date");
             }
         }
@@ -87,7 +87,7 @@ pub(crate) fn run_archive_thread(
 
 /// Writes the journal to its file whenever the published snapshot changes.
 pub(crate) struct JournalWriter {
-    records: Records,
+    records: MonitoringStores,
     clock: Clock,
     last_written: Arc<Journal>,
     next_write_at: Instant,
@@ -95,7 +95,7 @@ pub(crate) struct JournalWriter {
 }
 
 impl JournalWriter {
-    pub(crate) fn new(records: Records, clock: Clock) -> Self {
+    pub(crate) fn new(records: MonitoringStores, clock: Clock) -> Self {
         Self {
             records,
             clock,

@@ -11,7 +11,7 @@ mod scenario;
 
 use std::time::Duration;
 
-use ha::drill::{Loss, LossGauge, PacketCounts, RATE_WINDOW};
+use ha::drill::{Loss, PacketCounts, PacketLossMeter, RATE_WINDOW};
 use ha::placement::{DRILL_DURATION, DRILL_RETURN_TIMEOUT};
 use raft::Cluster;
 use raft_state::{ControlCommand, DrillOutcome, DrillReport};
@@ -35,7 +35,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Tolerance for the delay with which this node detects the peer's role changes.
 const DETECTION_TOLERANCE: Duration = Duration::from_millis(200);
 /// Extra time after a drill's duration in which the peer may return the active role, before this node takes it back.
-const ROLE_RETURN_GRACE: Duration = Duration::from_secs(2);
+const FAILBACK_GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// A drill takes the active role back after this many consecutive missed advertisements, but never before
 /// `MIN_ADVERTISEMENT_TIMEOUT`.
 const MAX_MISSED_ADVERTISEMENTS: u32 = 5;
@@ -66,12 +66,12 @@ pub(crate) struct DrillMeasurements {
     /// The highest packet loss measured while the peer was active.
     pub(crate) loss: Option<Loss>,
     /// Why the drill took the active role back from the peer early, if it did.
-    recall_reason: Option<RecallReason>,
+    recall_reason: Option<DrillAbortReason>,
 }
 
 /// A reason to end a drill by recalling the active role from the peer.
 #[derive(Clone, Copy, Debug)]
-enum RecallReason {
+enum DrillAbortReason {
     /// Packet loss exceeded the drill's limit.
     Loss(Loss),
     /// The peer's VRRP advertisements do not arrive on this interface, so its other frames from the virtual MAC address
@@ -179,7 +179,8 @@ impl DrillRunner {
         let (role, to) = (&request.role, self.site.name(request.target_node));
         let status = role.redundancy.status();
         let interfaces: Vec<Giid> = status.interfaces().collect();
-        let mut gauge = LossGauge::new(&interfaces, self.sample_window().await.each_ref());
+        let mut gauge =
+            PacketLossMeter::new(&interfaces, self.sample_packet_counts().await.each_ref());
         let lent = request.scenario.trigger(role, &to).await?;
         measurements.takeover_time = Some(lent.duration);
         let back = self
@@ -190,7 +191,7 @@ impl DrillRunner {
         measurements.failback_time = announced.saturating_since(back.detected_at);
         if let Some(alarm) = measurements.recall_reason {
             let away = measurements.peer_active_for;
-            return Err(self.recall_error(alarm, (&to, away), gauge).await);
+            return Err(self.abort_error(alarm, (&to, away), gauge).await);
         }
         // Allow a tolerance, because the two nodes time the drill with different clocks.
         if measurements.peer_active_for + DETECTION_TOLERANCE < DRILL_DURATION {
@@ -204,24 +205,24 @@ impl DrillRunner {
         Ok(())
     }
 
-    async fn recall_error(
+    async fn abort_error(
         &self,
-        alarm: RecallReason,
+        alarm: DrillAbortReason,
         (to, away): (&str, Duration),
-        gauge: LossGauge,
+        gauge: PacketLossMeter,
     ) -> DrillError {
         let name = |interface| format::interface_display_name(&self.data_plane, interface);
         let recalled = format!("the role was recalled after {:.1} s", away.as_secs_f32());
         let loss = match alarm {
-            RecallReason::Loss(loss) => loss,
-            RecallReason::NoAdvertisements(interface) => {
+            DrillAbortReason::Loss(loss) => loss,
+            DrillAbortReason::NoAdvertisements(interface) => {
                 return DrillError::Failed(format!(
                     "the advertisements of node {to} did not arrive on {}, and {recalled}: see whether its switch port lets it send \
                      from the virtual MAC address",
                     name(interface)
                 ));
             }
-            RecallReason::Overdue => {
+            DrillAbortReason::Overdue => {
                 return DrillError::Failed(format!(
                     "node {to} did not give the role back by itself, and {recalled}: see its log for the reason"
                 ));
@@ -231,7 +232,7 @@ impl DrillRunner {
         let found = format!(
             "node {to} got {percent} % fewer packets on {interface} than this node before, and {recalled}"
         );
-        if self.loss_persists(loss, gauge).await {
+        if self.loss_persists_after_failback(loss, gauge).await {
             DrillError::Interrupted(format!(
                 "{found}. Traffic did not recover, so it may have ended by itself: try again, or raise --loss-limit"
             ))
@@ -243,11 +244,11 @@ impl DrillRunner {
     }
 
     /// Whether more than half of `loss` persists after the role has returned to this node.
-    async fn loss_persists(&self, loss: Loss, gauge: LossGauge) -> bool {
+    async fn loss_persists_after_failback(&self, loss: Loss, gauge: PacketLossMeter) -> bool {
         let gauge = gauge.restricted_to(loss.interface);
         let deadline = self.clock.now() + TRAFFIC_RECOVERY_TIMEOUT;
         while self.clock.now() < deadline {
-            let still = gauge.worst_loss(self.sample_window().await.each_ref());
+            let still = gauge.worst_loss(self.sample_packet_counts().await.each_ref());
             if still.is_none_or(|still| still.percent <= loss.percent / 2) {
                 return false;
             }
@@ -256,7 +257,7 @@ impl DrillRunner {
     }
 
     /// Samples this node's packet counters now and one measurement window later.
-    async fn sample_window(&self) -> [PacketCounts; 2] {
+    async fn sample_packet_counts(&self) -> [PacketCounts; 2] {
         let first = accepted_packet_counts(&self.data_plane, self.clock);
         self.clock.wait_until(Some(first.at + RATE_WINDOW)).await;
         [first, accepted_packet_counts(&self.data_plane, self.clock)]
@@ -268,7 +269,7 @@ impl DrillRunner {
         &self,
         request: &DrillRequest,
         peer_active_at: Instant,
-        gauge: &mut LossGauge,
+        gauge: &mut PacketLossMeter,
         measurements: &mut DrillMeasurements,
     ) -> Result<Transition, DrillError> {
         let (peer, redundancy) = (request.target_node, &request.role.redundancy);
@@ -287,7 +288,8 @@ impl DrillRunner {
             {
                 return Ok(back);
             }
-            let latest = status_message::latest_if_new(&self.cluster.state, peer, received_at);
+            let latest =
+                status_message::latest_report_if_new(&self.cluster.state, peer, received_at);
             if let Some((report, at)) = latest {
                 received_at = Some(at);
                 // Skip early reports, whose counters may predate the peer's takeover.
@@ -299,12 +301,13 @@ impl DrillRunner {
             let limit = request.loss_limit_percent;
             let too_much = measurements.loss.filter(|loss| loss.percent > limit);
             let silent = || interface_without_advertisements(&status, peer_active_at);
-            let is_overdue = self.clock.now() > peer_active_at + DRILL_DURATION + ROLE_RETURN_GRACE;
+            let is_overdue =
+                self.clock.now() > peer_active_at + DRILL_DURATION + FAILBACK_GRACE_PERIOD;
             measurements.recall_reason = measurements
                 .recall_reason
-                .or(too_much.map(RecallReason::Loss))
-                .or_else(|| silent().map(RecallReason::NoAdvertisements))
-                .or(is_overdue.then_some(RecallReason::Overdue));
+                .or(too_much.map(DrillAbortReason::Loss))
+                .or_else(|| silent().map(DrillAbortReason::NoAdvertisements))
+                .or(is_overdue.then_some(DrillAbortReason::Overdue));
             if measurements.recall_reason.is_some() {
                 redundancy.request_role_back();
             }

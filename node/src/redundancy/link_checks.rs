@@ -25,13 +25,13 @@ const PROBING_REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the peer's status report stays valid. The peer sends one every second.
 const PEER_REPORT_LIFETIME: Duration = Duration::from_millis(2_500);
 /// The maximum number of neighbours probed on one network, excluding its gateways. A different subset is chosen every
-/// `HOST_ROTATION_SECONDS`.
+/// `PROBED_HOST_ROTATION_SECONDS`.
 const MAX_PROBED_HOSTS: usize = 32;
-const HOST_ROTATION_SECONDS: u64 = 4;
+const PROBED_HOST_ROTATION_SECONDS: u64 = 4;
 
 type NetworksByDevice = BTreeMap<String, BTreeMap<Giid, NetworkPlan>>;
 
-pub(crate) struct LinkCheckFeeder {
+pub(crate) struct LinkCheckPlanner {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
     pub(crate) roles: GroupRoles,
@@ -41,7 +41,7 @@ pub(crate) struct LinkCheckFeeder {
     /// The devices that are exempt from link checks, from `unchecked-devices` in `node.toml`.
     pub(crate) unchecked_devices: Vec<String>,
     pub(crate) inputs: WatchedInputs,
-    pub(crate) known: LinkCheckCache,
+    pub(crate) cache: LinkCheckCache,
 }
 
 #[derive(Default)]
@@ -54,7 +54,7 @@ pub(crate) struct LinkCheckCache {
     update_at: Option<Instant>,
 }
 
-impl Actor for LinkCheckFeeder {
+impl Actor for LinkCheckPlanner {
     type Message = InputChanged;
 
     async fn receive(&mut self) -> Option<InputChanged> {
@@ -62,7 +62,7 @@ impl Actor for LinkCheckFeeder {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.known.update_at
+        self.cache.update_at
     }
 
     async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
@@ -74,16 +74,16 @@ impl Actor for LinkCheckFeeder {
         } else {
             PROBING_REFRESH_INTERVAL
         };
-        if self.known.devices.is_empty()
-            || now >= self.known.refreshed_at + period
+        if self.cache.devices.is_empty()
+            || now >= self.cache.refreshed_at + period
             || self.running.has_changed() == Ok(true)
         {
-            (self.known.devices, self.known.refreshed_at) = (self.networks_to_check(), now);
+            (self.cache.devices, self.cache.refreshed_at) = (self.networks_to_check(), now);
         }
-        let known = &mut self.known;
+        let known = &mut self.cache;
         if let Some(peer) = self.site.peer()
             && let Some((report, at)) =
-                status_message::latest_if_new(&self.state_group, peer.id, known.received_at)
+                status_message::latest_report_if_new(&self.state_group, peer.id, known.received_at)
         {
             (known.peer_results, known.received_at) = (report.facts.traffic.measurements, Some(at));
         }
@@ -106,11 +106,11 @@ impl Actor for LinkCheckFeeder {
     }
 }
 
-impl LinkCheckFeeder {
+impl LinkCheckPlanner {
     /// The networks to check on each shared device; empty on a single-node router.
     fn networks_to_check(&mut self) -> NetworksByDevice {
         let running = self.running.get_and_update();
-        let located = self.site.locate(&running.valid).ok();
+        let located = self.site.find_router_and_node(&running.valid).ok();
         let Some((router, node)) = located.filter(|_| self.site.peer().is_some()) else {
             return NetworksByDevice::new();
         };
@@ -127,7 +127,7 @@ impl LinkCheckFeeder {
             }
         }
         let uptime = self.clock.now() - Instant::START;
-        let round = usize::try_from(uptime.as_secs() / HOST_ROTATION_SECONDS).unwrap_or(0);
+        let round = usize::try_from(uptime.as_secs() / PROBED_HOST_ROTATION_SECONDS).unwrap_or(0);
         let networks = |device: &DeviceInterface| {
             let plan = |it: &NetworkInterface| {
                 let hosts = neighbors.get(&it.giid).map_or(&[][..], Vec::as_slice);

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use ha::measured::FaultImpact;
 use ha::placement::{
-    DRILL_DURATION, DRILL_RETURN_TIMEOUT, EffectivePriority, FailbackPolicy, GroupAffinity,
-    PeerReadiness, Placement, PlacementAction, PlacementFacts, PlacementRequest,
+    DRILL_DURATION, DRILL_RETURN_TIMEOUT, EffectivePriority, FailbackPolicy,
+    FirstGroupConnectivity, PeerReadiness, Placement, PlacementAction, PlacementFacts,
+    PlacementRequest,
 };
 use ha::verdict::NodeFacts;
-use raft::Control;
+use raft::ControlGroupHandle;
 use runtime::actor::Event;
 use runtime::{Actor, Clock, watch};
 use types::{Instant, NodeId, Revision, SwitchoverReason};
@@ -35,7 +36,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// After the peer releases the role for lost reachability, its status report may take this long to show the loss.
 const PEER_REPORT_DELAY: Duration = Duration::from_secs(5);
 /// Maximum time between the two nodes detecting that a service has failed or recovered on both.
-const SERVICE_DETECTION_SKEW: Duration = Duration::from_secs(4);
+const MAX_FAULT_DETECTION_GAP: Duration = Duration::from_secs(4);
 
 /// A redundancy group's failback policy and next planned action, as shown to operators.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -47,7 +48,7 @@ pub(crate) struct PlacementStatus {
 /// The actor that decides which node should be active for one redundancy group, and starts the switchover.
 pub(crate) struct PlacementTask {
     pub(crate) site: NodeIdentity,
-    pub(crate) control: Control,
+    pub(crate) control: ControlGroupHandle,
     pub(crate) clock: Clock,
     pub(crate) role: GroupRole,
     /// All redundancy groups of this node, including `role`.
@@ -85,7 +86,8 @@ impl Actor for PlacementTask {
     async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
         let affinity = self.group_affinity(now);
         // During maintenance, or when split from the other groups, the role should move regardless of priorities.
-        let should_yield = self.is_in_maintenance(self.site.id) || affinity == GroupAffinity::Split;
+        let should_yield =
+            self.is_in_maintenance(self.site.id) || affinity == FirstGroupConnectivity::Split;
         self.role.redundancy.set_maintenance(should_yield);
         let mut facts = self.placement_facts(&self.role.redundancy.status(), affinity);
         // A takeover may have happened since `now` was read.
@@ -119,16 +121,16 @@ impl Actor for PlacementTask {
 }
 
 impl PlacementTask {
-    fn group_affinity(&mut self, now: Instant) -> GroupAffinity {
-        if let Some(is_isolated) = self.is_peer_not_receiving() {
+    fn group_affinity(&mut self, now: Instant) -> FirstGroupConnectivity {
+        if let Some(is_isolated) = self.has_peer_link_fault() {
             self.state.is_peer_isolated = is_isolated;
         }
         let worked_at = self.data_plane.fabric().last_working_at();
         let roles = &self.roles;
-        match roles.is_split_from_first_group(&self.role, worked_at, now) {
-            false => GroupAffinity::Connected,
-            true if self.state.is_peer_isolated => GroupAffinity::SplitPeerIsolated,
-            true => GroupAffinity::Split,
+        match roles.is_first_group_unreachable(&self.role, worked_at, now) {
+            false => FirstGroupConnectivity::Connected,
+            true if self.state.is_peer_isolated => FirstGroupConnectivity::SplitPeerIsolated,
+            true => FirstGroupConnectivity::Split,
         }
     }
 
@@ -184,7 +186,7 @@ impl PlacementTask {
 
     /// Whether the peer is isolated or misses advertisements on a network of this redundancy group; `None` without a
     /// current report from it.
-    fn is_peer_not_receiving(&self) -> Option<bool> {
+    fn has_peer_link_fault(&self) -> Option<bool> {
         let pair = self.verdict.get().pair.clone()?;
         let peer_facts = pair.peer.as_ref()?.report.as_ref()?;
         let group = pair.groups.iter().find(|it| it.name == self.role.name);
@@ -193,7 +195,7 @@ impl PlacementTask {
             return Some(true);
         }
         let running = self.running.get();
-        let (router, here) = self.site.locate(&running.valid).ok()?;
+        let (router, here) = self.site.find_router_and_node(&running.valid).ok()?;
         let (group, there) = (self.role.group_config(router)?, other_node(router, here)?);
         let mut devices = plan::redundancy::member_devices(group, there);
         Some(devices.any(|device| {
@@ -205,19 +207,23 @@ impl PlacementTask {
     /// Whether `node` is in maintenance, according to the control group's record and the local clock.
     fn is_in_maintenance(&self, node: NodeId) -> bool {
         let state = self.control.state();
-        let now = self.site.maintenance_clock.now(&state, self.clock);
+        let now = self.site.maintenance_clock.now_unix_ms(&state, self.clock);
         state.maintenance_windows().active_for(node, now).is_some()
     }
 
     fn failback_policy(&self) -> (FailbackPolicy, Duration) {
         let running = self.running.get();
-        let located = self.site.locate(&running.valid).ok();
+        let located = self.site.find_router_and_node(&running.valid).ok();
         let group = located.and_then(|(router, _)| self.role.group_config(router));
         let policy = group.and_then(plan::redundancy::failback_policy);
         policy.unwrap_or_default()
     }
 
-    fn placement_facts(&self, status: &GroupStatus, affinity: GroupAffinity) -> PlacementFacts {
+    fn placement_facts(
+        &self,
+        status: &GroupStatus,
+        affinity: FirstGroupConnectivity,
+    ) -> PlacementFacts {
         let verdict = self.verdict.get();
         // Use only the peer's current report: after an outage it may have restarted with empty tables.
         let peer = verdict.pair.as_ref().and_then(|pair| pair.peer.as_ref());
@@ -230,7 +236,7 @@ impl PlacementTask {
         let switchover_reason = status.peer.and_then(|peer| peer.switchover_reason);
         let services = verdict.pair.iter().flat_map(|it| it.local.service_faults());
         let impacts = services.map(|it| it.impact);
-        let service = impacts.filter(|it| it.is_local()).max();
+        let service = impacts.filter(|it| it.is_node_specific()).max();
         let mut interfaces = status.interfaces();
         let is_isolated = interfaces.any(|it| status.link_checks.is_isolated(it));
         let had_for = active_since.map(|since| self.clock.now() - since);
@@ -254,20 +260,20 @@ impl PlacementTask {
             active_since,
             local: local_priority(status),
             peer: peer_priority(status),
-            peer_unpenalized: self.peer_base_priority(),
+            peer_configured_priority: self.peer_base_priority(),
             peer_readiness,
-            detection_skew: service.map_or(status.detection_skew, |_| {
-                status.detection_skew.max(SERVICE_DETECTION_SKEW)
+            peer_detection_delay: service.map_or(status.peer_detection_lag, |_| {
+                status.peer_detection_lag.max(MAX_FAULT_DETECTION_GAP)
             }),
             fault: is_isolated.then_some(FaultImpact::Essential).or(service),
             request: self.operator_request(switchover_reason, active_since),
-            peer_reaches_all: !is_report_pending
+            peer_has_full_reachability: !is_report_pending
                 && peer_facts.is_some_and(|peer_facts| {
                     peer_facts.neighbors_lost.is_empty()
                         && peer_facts.conditions_failed.is_empty()
                         && peer_facts.missing_adverts_on.is_empty()
                 }),
-            in_maintenance: judgement.is_maintenance() || status.is_settling,
+            in_maintenance: judgement.is_maintenance() || status.is_config_change_recent,
             is_node_in_maintenance: self.is_in_maintenance(self.site.id),
             affinity,
             utc_hour: u8::try_from(self.clock.unix_millis() / 3_600_000 % 24).unwrap_or(0),
@@ -291,7 +297,7 @@ impl PlacementTask {
     /// The peer's configured priority, without penalties.
     fn peer_base_priority(&self) -> EffectivePriority {
         let running = self.running.get();
-        let located = self.site.locate(&running.valid).ok();
+        let located = self.site.find_router_and_node(&running.valid).ok();
         let priority = located.and_then(|(router, here)| {
             let (group, there) = (self.role.group_config(router)?, other_node(router, here)?);
             plan::redundancy::member_devices(group, there).find_map(|device| device.vrrp)
@@ -306,7 +312,7 @@ impl PlacementTask {
     /// links where this node is the isolated one.
     fn is_peer_in_sync(&self, status: &GroupStatus, peer_facts: &NodeFacts) -> bool {
         let running = self.running.get();
-        let Ok((router, here)) = self.site.locate(&running.valid) else {
+        let Ok((router, here)) = self.site.find_router_and_node(&running.valid) else {
             return false;
         };
         let Some(there) = other_node(router, here) else {

@@ -2,8 +2,8 @@
 //!
 //! Raft elections depend on these events, so this actor never waits for a quorum, a queue or the disk.
 
-use ha::{Departure, Failover, Timeline};
-use raft::Control;
+use ha::{ActiveRoleExit, Failover, Timeline};
+use raft::ControlGroupHandle;
 use runtime::{Actor, Mailbox, actor, watch};
 use types::{Epoch, GroupId, Instant, PeerState};
 use vrrp::{Event, NeighborReachability, StateName, Transition};
@@ -33,7 +33,7 @@ pub(crate) struct RoleEventHandler {
     pub(crate) site: NodeIdentity,
     pub(crate) group: GroupRole,
     pub(crate) roles: GroupRoles,
-    pub(crate) control: Control,
+    pub(crate) control: ControlGroupHandle,
     pub(crate) events: Mailbox<Event>,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) first_packets: Mailbox<FirstPacket>,
@@ -156,14 +156,14 @@ impl RoleEventHandler {
         if to != StateName::Active {
             self.active_epoch.send(None);
             if from == StateName::Active {
-                let departure = Departure {
+                let departure = ActiveRoleExit {
                     epoch,
                     cause,
                     reason: format::failover_reason(&transition),
                     decided_at: transition.decided_at,
                 };
                 self.timeline
-                    .send_modify(|it| it.record_departure(departure));
+                    .send_modify(|it| it.record_role_exit(departure));
             }
             return;
         }

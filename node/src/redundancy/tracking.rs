@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use config::valid::{Condition, Node, Router, RoutingPlacement, Vrrp};
+use config::valid::{Node, Router, RoutingPlacement, TrackedCondition, Vrrp};
 use runtime::actor::Event;
 use runtime::{Actor, Clock, watch};
 use types::Instant;
@@ -26,7 +26,7 @@ use crate::routing;
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The maximum time between the two nodes' routing sessions coming up when an upstream router returns.
-const MAX_RECONNECT_SKEW: Duration = Duration::from_secs(5);
+const MAX_ROUTING_RECONNECT_GAP: Duration = Duration::from_secs(5);
 /// Time allowed for a crashed daemon to restart before its service lowers the active node's priority.
 const DAEMON_RESTART_GRACE: Duration = Duration::from_millis(1_400);
 /// The kernel truncates process names to this many bytes.
@@ -53,7 +53,7 @@ pub(crate) struct ConditionTracker {
 }
 
 /// The tracked conditions of one redundancy group, each with its debouncing state.
-type ConditionTrackers = Vec<(Condition, NeighborTracker)>;
+type ConditionTrackers = Vec<(TrackedCondition, NeighborTracker)>;
 
 impl Actor for ConditionTracker {
     type Message = InputChanged;
@@ -75,7 +75,7 @@ impl Actor for ConditionTracker {
         self.recheck_at = grace_end.filter(|at| *at > now);
         let (running, mut found) = (self.running.get(), Vec::new());
         let mut groups = std::mem::take(&mut self.trackers_by_group);
-        if let Ok(here) = self.site.locate(&running.valid) {
+        if let Ok(here) = self.site.find_router_and_node(&running.valid) {
             groups.resize_with(self.roles.iter().count(), ConditionTrackers::new);
             for (role, trackers) in self.roles.iter().zip(&mut groups) {
                 found.extend(self.poll_group(role, here, trackers, services).await);
@@ -137,7 +137,7 @@ impl ConditionTracker {
                 name: condition_name(condition),
                 penalty_input: NeighborPenaltyInput {
                     reachability: tracker.reachability(),
-                    is_doubtful: tracker.is_doubtful(),
+                    is_reachability_uncertain: tracker.is_reachability_uncertain(),
                     weight: *weight,
                 },
             });
@@ -152,20 +152,25 @@ impl ConditionTracker {
         found
     }
 
-    async fn is_satisfied(&self, condition: &Condition, role: &GroupRole, node: &Node) -> bool {
+    async fn is_satisfied(
+        &self,
+        condition: &TrackedCondition,
+        role: &GroupRole,
+        node: &Node,
+    ) -> bool {
         match condition {
-            Condition::Routing => self.routing.get().is_ready,
-            Condition::Sessions => {
-                role.is_active() || self.verdict.get().assessment.has_all_state()
+            TrackedCondition::Routing => self.routing.get().is_ready,
+            TrackedCondition::Sessions => {
+                role.is_active() || self.verdict.get().assessment.has_sessions_and_config()
             }
-            Condition::Interface(tracked) => {
+            TrackedCondition::Interface(tracked) => {
                 let mut devices = node.device_interfaces.iter();
                 let device = devices.find(|it| it.name == tracked.device_interface);
                 let mut up = self.data_plane.interfaces().list();
                 up.retain(|interface| interface.link.oper_up);
                 device.is_some_and(|device| up.iter().any(|it| it.device == device.interface_name))
             }
-            Condition::Process(name) => {
+            TrackedCondition::Process(name) => {
                 // Reading the `/proc` entries of other processes may block.
                 let name = name.to_string();
                 let search = tokio::task::spawn_blocking(move || is_process_running(&name));
@@ -186,8 +191,8 @@ impl ConditionTracker {
     }
 }
 
-fn needs_polling(condition: &Condition, tracker: &NeighborTracker) -> bool {
-    matches!(condition, Condition::Process(_)) || !tracker.is_steady()
+fn needs_polling(condition: &TrackedCondition, tracker: &NeighborTracker) -> bool {
+    matches!(condition, TrackedCondition::Process(_)) || !tracker.is_stably_reachable()
 }
 
 /// The group's tracked conditions that apply to this node, with their weights. An address owner has none, because its
@@ -195,39 +200,39 @@ fn needs_polling(condition: &Condition, tracker: &NeighborTracker) -> bool {
 fn applicable_conditions<'a>(
     role: &GroupRole,
     (router, node): (&'a Router, &'a Node),
-) -> Vec<&'a (Condition, u8)> {
+) -> Vec<&'a (TrackedCondition, u8)> {
     let group = role.group_config(router);
     let group = group.filter(|_| role.redundancy.status().priority != Vrrp::OWNER_PRIORITY);
     let all = group.into_iter().flat_map(|group| &group.conditions);
     all.filter(|(condition, _)| match condition {
-        Condition::Routing => router.protocols.is_some(),
-        Condition::Sessions => router.nodes.len() > 1,
-        Condition::Interface(tracked) => tracked.node == node.name,
-        Condition::Process(_) => true,
+        TrackedCondition::Routing => router.protocols.is_some(),
+        TrackedCondition::Sessions => router.nodes.len() > 1,
+        TrackedCondition::Interface(tracked) => tracked.node == node.name,
+        TrackedCondition::Process(_) => true,
     })
     .collect()
 }
 
-fn new_tracker(condition: &Condition, router: &Router, now: Instant) -> NeighborTracker {
+fn new_tracker(condition: &TrackedCondition, router: &Router, now: Instant) -> NeighborTracker {
     let placement = router.protocols.as_ref().map(|it| it.placement);
     let (interval, skew) = match condition {
-        Condition::Routing if placement == Some(RoutingPlacement::Both) => {
-            (SLOW_POLL_INTERVAL, MAX_RECONNECT_SKEW)
+        TrackedCondition::Routing if placement == Some(RoutingPlacement::Both) => {
+            (SLOW_POLL_INTERVAL, MAX_ROUTING_RECONNECT_GAP)
         }
-        Condition::Routing | Condition::Sessions | Condition::Interface(_) => {
+        TrackedCondition::Routing | TrackedCondition::Sessions | TrackedCondition::Interface(_) => {
             (FAST_POLL_INTERVAL, Duration::ZERO)
         }
-        Condition::Process(_) => (SLOW_POLL_INTERVAL, Duration::ZERO),
+        TrackedCondition::Process(_) => (SLOW_POLL_INTERVAL, Duration::ZERO),
     };
     NeighborTracker::new(interval, skew, now)
 }
 
-fn condition_name(condition: &Condition) -> String {
+fn condition_name(condition: &TrackedCondition) -> String {
     match condition {
-        Condition::Routing => "routing".to_owned(),
-        Condition::Sessions => "copy of the sessions".to_owned(),
-        Condition::Interface(tracked) => format!("interface {}", tracked.device_interface),
-        Condition::Process(name) => format!("process {name}"),
+        TrackedCondition::Routing => "routing".to_owned(),
+        TrackedCondition::Sessions => "copy of the sessions".to_owned(),
+        TrackedCondition::Interface(tracked) => format!("interface {}", tracked.device_interface),
+        TrackedCondition::Process(name) => format!("process {name}"),
     }
 }
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use forwarding::RepairCounts;
 use ha::drift::{
-    DifferenceCounts, DigestPrecision, SuspectSession, TableEquality, find_suspects,
+    DifferenceCounts, DifferingSession, DigestConsistency, TableEquality, find_differing_sessions,
     is_ready_for_recheck,
 };
 use ha::report::{CommittedTable, DirectionStats, DriftStats, MAX_REPORT_AGE, StatusReport};
@@ -24,7 +24,7 @@ use raft_state::StateGeneration;
 use runtime::actor::Event;
 use runtime::{Actor, Clock, MailboxSender, Shutdown, watch};
 use tokio::sync::oneshot;
-use types::{DIGEST_SHARDS, Digest, Instant, ShardSet};
+use types::{DIGEST_SHARDS, Instant, SessionTableDigest, ShardSet};
 
 use super::install::{AuditRequest, AuditResult};
 use super::publish;
@@ -49,7 +49,7 @@ pub(crate) struct DriftStatus {
     pub(crate) stats: DriftStats,
     /// The log position and checksums of the committed session table.
     pub(crate) committed: CommittedTable,
-    pub(crate) installed_digest: Digest,
+    pub(crate) installed_digest: SessionTableDigest,
     /// Replication statistics for changes published to the state group.
     pub(crate) outbound: DirectionStats,
     /// Replication statistics for changes received from the state group.
@@ -86,7 +86,7 @@ impl DriftStatus {
 
     /// Whether `peer` has yet to join this `generation` (lifetime of the state Raft group), or to republish the
     /// sessions of an earlier one.
-    pub(crate) fn is_peer_republishing(
+    pub(crate) fn is_peer_republishing_sessions(
         &self,
         peer: Option<&Peer>,
         generation: u64,
@@ -105,7 +105,7 @@ pub(crate) struct PeerStatus {
     pub(crate) report: Arc<StatusReport>,
     pub(crate) received_at: Instant,
     /// How the peer's installed tables compare with this node's committed table.
-    pub(crate) equality: TableEquality,
+    pub(crate) table_equality: TableEquality,
     /// Whether the peer's committed table matches the local one; `None` until both were compared at the same log index.
     pub(crate) state_matches: Option<bool>,
     /// When the peer's committed table last differed from the local one.
@@ -164,14 +164,14 @@ impl SessionAuditor {
         let generation = self.cluster.state.status().generation;
         let active = self.roles.is_active();
         let precision = if active {
-            DigestPrecision::InFlight
+            DigestConsistency::InFlight
         } else {
-            DigestPrecision::Exact
+            DigestConsistency::Exact
         };
         audit_state.update_role_and_generation(active, generation, started_at);
-        let suspects = self.suspects_to_recheck(audit_state, precision, started_at);
+        let suspects = self.differing_sessions_to_recheck(audit_state, precision, started_at);
         let has_suspects = !suspects.is_empty();
-        let room = self.repair_budget(active);
+        let room = self.max_session_repairs(active);
         let Some((audited, table)) = request_audit(&self.audits, suspects, room).await else {
             return;
         };
@@ -184,13 +184,14 @@ impl SessionAuditor {
         let monitor = &mut audit_state.local_monitor;
         status.stats.comparison = monitor.sample(committed, &table.digest, precision, now);
         if has_suspects {
-            audit_state.finish_listing(&audited.confirmed_suspects, now);
+            audit_state.finish_shard_comparison(&audited.still_differing_sessions, now);
             record_repairs(&mut status.stats, &audited);
         } else if status.stats.comparison.equal as usize == DIGEST_SHARDS {
             status.stats.sessions_differing = 0;
         }
-        if audit_state.pending_listing.is_none() {
-            audit_state.pending_listing = self.list_suspects(audit_state, precision).await;
+        if audit_state.pending_shard_comparison.is_none() {
+            audit_state.pending_shard_comparison =
+                self.list_differing_sessions(audit_state, precision).await;
         }
         status.committed = self.committed_summary(&audited, generation);
         status.record_nat_collisions(table.collisions);
@@ -240,17 +241,17 @@ impl SessionAuditor {
     }
 
     /// The sessions that differed in an earlier audit, once enough time has passed to check them again; otherwise none.
-    fn suspects_to_recheck(
+    fn differing_sessions_to_recheck(
         &self,
         audit_state: &mut AuditState,
-        precision: DigestPrecision,
+        precision: DigestConsistency,
         now: Instant,
-    ) -> Vec<SuspectSession> {
+    ) -> Vec<DifferingSession> {
         let oldest = self.status.get().outbound.lag.now;
-        match &audit_state.pending_listing {
+        match &audit_state.pending_shard_comparison {
             Some((_, suspects, at))
                 if !suspects.is_empty()
-                    && self.is_stable(audit_state, now)
+                    && self.is_replication_stable(audit_state, now)
                     && is_ready_for_recheck(*at, now, oldest, precision) =>
             {
                 suspects.clone()
@@ -260,7 +261,7 @@ impl SessionAuditor {
     }
 
     /// Whether replication is stable on both nodes, so that remaining differences should be repaired.
-    fn is_stable(&self, audit_state: &AuditState, now: Instant) -> bool {
+    fn is_replication_stable(&self, audit_state: &AuditState, now: Instant) -> bool {
         let state = self.cluster.state.status();
         let status = self.status.get();
         let peer = status.status_of(self.site.peer().as_ref());
@@ -268,12 +269,12 @@ impl SessionAuditor {
         state.health == Health::Ok
             && is_voter(&state, self.site.id)
             && now.saturating_since(audit_state.stable_since) >= REPAIR_HOLDOFF
-            && self.cluster.state.republish_backlog() == 0
+            && self.cluster.state.pending_republish_count() == 0
             && peer.is_none_or(|peer| peer.report.facts.republish_backlog == 0)
     }
 
     /// How many sessions may be repaired in this audit.
-    fn repair_budget(&self, active: bool) -> usize {
+    fn max_session_repairs(&self, active: bool) -> usize {
         if !active {
             return MAX_REPAIRS_PER_AUDIT;
         }
@@ -282,12 +283,12 @@ impl SessionAuditor {
         room.min(MAX_REPAIRS_PER_AUDIT)
     }
 
-    async fn list_suspects(
+    async fn list_differing_sessions(
         &self,
         audit_state: &mut AuditState,
-        precision: DigestPrecision,
-    ) -> Option<(Vec<usize>, Vec<SuspectSession>, Instant)> {
-        let shards = audit_state.local_monitor.shards_to_list(precision);
+        precision: DigestConsistency,
+    ) -> Option<(Vec<usize>, Vec<DifferingSession>, Instant)> {
+        let shards = audit_state.local_monitor.shards_to_compare(precision);
         if shards.is_empty() {
             return None;
         }
@@ -295,9 +296,10 @@ impl SessionAuditor {
         let set: ShardSet = shards.iter().copied().collect();
         let replication = self.data_plane.replication();
         let held = replication.list_sessions(&set).await.ok()?;
-        let suspects = find_suspects(
-            held.into_iter().map(|held| (held.id, held.rank)),
-            self.cluster.state.session_ranks_in(&shards),
+        let suspects = find_differing_sessions(
+            held.into_iter()
+                .map(|held| (held.id, held.epoch_and_version)),
+            self.cluster.state.session_versions_in_shards(&shards),
         );
         if suspects.is_empty() {
             audit_state.mark_verified(&shards, at);
@@ -311,12 +313,12 @@ impl SessionAuditor {
 /// during a full resync or on timeout.
 async fn request_audit(
     audits: &MailboxSender<AuditRequest>,
-    suspects: Vec<SuspectSession>,
+    sessions_to_recheck: Vec<DifferingSession>,
     max_repairs: usize,
 ) -> Option<(AuditResult, forwarding::TableReport)> {
     let (reply, answer) = oneshot::channel();
     let audit = AuditRequest {
-        suspects,
+        sessions_to_recheck,
         max_repairs,
         reply,
     };
@@ -337,7 +339,7 @@ async fn request_audit(
 }
 
 fn record_repairs(stats: &mut DriftStats, audited: &AuditResult) {
-    stats.sessions_differing = audited.confirmed_suspects.len() as u64;
+    stats.sessions_differing = audited.still_differing_sessions.len() as u64;
     // No repairs means that the session processors had already converged.
     if audited.repaired != RepairCounts::default() {
         add_repair_counts(stats, &audited.differences, &audited.repaired);

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use forwarding::{RepairCounts, Stopped};
-use ha::drift::{DifferenceCounts, SuspectSession};
+use ha::drift::{DifferenceCounts, DifferingSession};
 use ha::lag::Lag;
 use raft::{ChangeStream, CommittedUpdate};
 use raft_state::{Checksum, ClusterState};
@@ -14,7 +14,7 @@ use runtime::actor::Event;
 use runtime::{Actor, Clock, Mailbox, Shutdown};
 use session::Repair;
 use tokio::sync::oneshot;
-use types::{Digest, Instant, NeighborRecord, SessionChange};
+use types::{Instant, NeighborRecord, SessionChange, SessionTableDigest};
 
 use super::latency::{LatencyTracer, TraceEvent};
 
@@ -27,7 +27,7 @@ pub(crate) const AUDIT_QUEUE_CAPACITY: usize = 1;
 /// an earlier audit.
 pub(crate) struct AuditRequest {
     /// Sessions that differed in an earlier audit and are now checked again.
-    pub(crate) suspects: Vec<SuspectSession>,
+    pub(crate) sessions_to_recheck: Vec<DifferingSession>,
     /// Maximum number of sessions to repair. On the active node, repairs are published and must fit the replication
     /// queue.
     pub(crate) max_repairs: usize,
@@ -37,7 +37,7 @@ pub(crate) struct AuditRequest {
 
 /// The result of an audit: the committed and installed tables at one position of the change stream.
 pub(crate) struct AuditResult {
-    pub(crate) committed_digest: Digest,
+    pub(crate) committed_digest: SessionTableDigest,
     /// The checksum of the entire committed state.
     pub(crate) state_checksum: Checksum,
     /// The index of the last log entry included in the audited committed state.
@@ -46,9 +46,9 @@ pub(crate) struct AuditResult {
     pub(crate) pending_changes: u64,
     /// The pending digest of the installed sessions, which arrives once the session processors reach the audited
     /// position. The auditor takes it once.
-    pub(crate) installed_digest: Option<forwarding::PendingReport>,
+    pub(crate) installed_digest: Option<forwarding::PendingTableReport>,
     /// The sessions that differed in an earlier audit and still do, including those beyond the repair limit.
-    pub(crate) confirmed_suspects: Vec<SuspectSession>,
+    pub(crate) still_differing_sessions: Vec<DifferingSession>,
     /// The differences submitted for repair, counted by kind.
     pub(crate) differences: DifferenceCounts,
     pub(crate) repaired: RepairCounts,
@@ -174,12 +174,18 @@ impl SessionInstaller {
     async fn audit(&mut self, audit: AuditRequest) -> Result<(), Stopped> {
         self.drain_trace_events();
         let now = self.clock.now();
-        let checkpoint = self.changes.drain_and_query(|state, applied_index| {
-            self.tracer.prune(|id| state.rank(id), now);
-            let sums = (state.digest(), state.checksum());
-            (sums, applied_index, confirm_suspects(&audit, state))
-        });
-        let Some((behind, (sums, applied_index, (confirmed_suspects, repairs)))) = checkpoint
+        let checkpoint = self
+            .changes
+            .drain_updates_and_read_state(|state, applied_index| {
+                self.tracer.prune(|id| state.session_version(id), now);
+                let sums = (state.digest(), state.checksum());
+                (
+                    sums,
+                    applied_index,
+                    recheck_differing_sessions(&audit, state),
+                )
+            });
+        let Some((behind, (sums, applied_index, (still_differing_sessions, repairs)))) = checkpoint
         else {
             return Ok(());
         };
@@ -189,8 +195,8 @@ impl SessionInstaller {
         }
         let (committed_digest, state_checksum) = sums;
         let mut differences = DifferenceCounts::default();
-        let to_repair = confirmed_suspects.iter().take(repairs.len());
-        for difference in to_repair.filter_map(SuspectSession::difference) {
+        let to_repair = still_differing_sessions.iter().take(repairs.len());
+        for difference in to_repair.filter_map(DifferingSession::difference) {
             differences.increment(difference);
         }
         let repaired = if repairs.is_empty() {
@@ -206,7 +212,7 @@ impl SessionInstaller {
             applied_index,
             pending_changes,
             installed_digest: Some(installed_digest),
-            confirmed_suspects,
+            still_differing_sessions,
             differences,
             repaired,
             outbound_lag: self.tracer.lag(now),
@@ -218,15 +224,22 @@ impl SessionInstaller {
 
 /// Returns the request's suspect sessions whose committed epoch and version are unchanged, and their repairs up to its
 /// limit. The session processors recheck their own side.
-fn confirm_suspects(
+fn recheck_differing_sessions(
     audit: &AuditRequest,
     committed: &ClusterState,
-) -> (Vec<SuspectSession>, Vec<Repair>) {
-    let still = |suspect: &&SuspectSession| committed.live_rank(suspect.id) == suspect.committed;
-    let confirmed: Vec<_> = audit.suspects.iter().filter(still).copied().collect();
-    let repair = |suspect: &SuspectSession| Repair {
+) -> (Vec<DifferingSession>, Vec<Repair>) {
+    let still = |suspect: &&DifferingSession| {
+        committed.live_session_version(suspect.id) == suspect.committed
+    };
+    let confirmed: Vec<_> = audit
+        .sessions_to_recheck
+        .iter()
+        .filter(still)
+        .copied()
+        .collect();
+    let repair = |suspect: &DifferingSession| Repair {
         id: suspect.id,
-        local_rank: suspect.installed,
+        local_version: suspect.installed,
         committed: committed.session(suspect.id),
     };
     let within_limit = confirmed.iter().take(audit.max_repairs);
@@ -242,19 +255,19 @@ mod tests {
 
     #[test]
     fn suspects_beyond_the_repair_limit_stay_confirmed() {
-        let suspect = |id| SuspectSession {
+        let suspect = |id| DifferingSession {
             id: SessionId(id),
             installed: Some((Epoch(1), 1)),
             committed: None,
         };
         let (reply, _answer) = oneshot::channel();
         let audit = AuditRequest {
-            suspects: (1..=5).map(suspect).collect(),
+            sessions_to_recheck: (1..=5).map(suspect).collect(),
             max_repairs: 2,
             reply,
         };
-        let (confirmed, repairs) = confirm_suspects(&audit, &ClusterState::default());
-        assert_eq!(confirmed, audit.suspects);
+        let (confirmed, repairs) = recheck_differing_sessions(&audit, &ClusterState::default());
+        assert_eq!(confirmed, audit.sessions_to_recheck);
         let to_repair: Vec<_> = repairs.iter().map(|repair| repair.id).collect();
         assert_eq!(to_repair, [SessionId(1), SessionId(2)]);
     }

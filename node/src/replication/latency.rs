@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ha::drift::Rank;
+use ha::drift::EpochAndVersion;
 use ha::lag::{Lag, LagMeter};
 use types::{Instant, SessionChange, SessionId};
 
@@ -24,7 +24,7 @@ pub(crate) enum TraceEvent {
     Published {
         id: SessionId,
         /// The change's epoch and version.
-        rank: Rank,
+        rank: EpochAndVersion,
         at: Instant,
     },
     Refused(SessionId),
@@ -33,7 +33,7 @@ pub(crate) enum TraceEvent {
 /// Tracks sampled session changes from publication to commit, and measures their latency.
 #[derive(Debug, Default)]
 pub(crate) struct LatencyTracer {
-    in_flight: BTreeMap<SessionId, (Rank, Instant)>,
+    in_flight: BTreeMap<SessionId, (EpochAndVersion, Instant)>,
     meter: LagMeter,
 }
 
@@ -58,7 +58,7 @@ impl LatencyTracer {
                 return;
             }
             if let Some((rank, at)) = self.in_flight.get(&change.id())
-                && change.rank() >= *rank
+                && change.epoch_and_version() >= *rank
             {
                 self.meter.record_latency(now.saturating_since(*at));
                 self.in_flight.remove(&change.id());
@@ -68,7 +68,11 @@ impl LatencyTracer {
 
     /// Stops tracing session changes that timed out or were committed by another path. `committed` returns a session's
     /// committed epoch and version.
-    pub(crate) fn prune(&mut self, committed: impl Fn(SessionId) -> Option<Rank>, now: Instant) {
+    pub(crate) fn prune(
+        &mut self,
+        committed: impl Fn(SessionId) -> Option<EpochAndVersion>,
+        now: Instant,
+    ) {
         self.in_flight.retain(|id, (rank, at)| {
             let known = committed(*id).is_some_and(|known| known >= *rank);
             !known && now.saturating_since(*at) < TRACE_TIMEOUT

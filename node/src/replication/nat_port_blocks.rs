@@ -35,7 +35,7 @@ pub(crate) struct PortBlockClaimer {
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
     /// NAT addresses that are running out of ports.
-    pub(crate) shortages: Mailbox<IpAddr>,
+    pub(crate) addresses_low_on_ports: Mailbox<IpAddr>,
     /// The port blocks of each NAT address that this node has taken without a grant from the control group.
     pub(crate) provisional_blocks: BTreeMap<IpAddr, Vec<u16>>,
     /// When to claim NAT port blocks again; `None` while this node uses none without a grant.
@@ -46,7 +46,7 @@ impl Actor for PortBlockClaimer {
     type Message = IpAddr;
 
     async fn receive(&mut self) -> Option<IpAddr> {
-        self.shortages.next().await
+        self.addresses_low_on_ports.next().await
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -55,7 +55,7 @@ impl Actor for PortBlockClaimer {
 
     async fn handle(&mut self, event: Event<IpAddr>, now: Instant) {
         if let Event::Message(address) = event {
-            self.provide_ports(address).await;
+            self.acquire_port_blocks(address).await;
         } else {
             self.retry_at = None;
             for address in self.provisional_blocks.keys().copied().collect::<Vec<_>>() {
@@ -72,13 +72,13 @@ impl Actor for PortBlockClaimer {
 
 impl PortBlockClaimer {
     /// Gets more ports for `address` until it has enough: from committed grants, then by a claim, then provisionally.
-    async fn provide_ports(&mut self, address: IpAddr) {
+    async fn acquire_port_blocks(&mut self, address: IpAddr) {
         self.sync_committed_grants(address);
         if self.data_plane.nat_ports().is_low_on_ports(address) {
             self.claim_blocks(address).await;
         }
         if self.data_plane.nat_ports().is_low_on_ports(address) {
-            self.take_provisional(address);
+            self.take_provisional_blocks(address);
         }
     }
 
@@ -111,11 +111,11 @@ impl PortBlockClaimer {
     }
 
     /// Takes more port blocks for the NAT `address` provisionally, without a grant from the control group.
-    fn take_provisional(&mut self, address: IpAddr) {
+    fn take_provisional_blocks(&mut self, address: IpAddr) {
         let taken = self.provisional_blocks.get(&address);
         let taken = taken.map_or(&[][..], Vec::as_slice);
         // A new cluster generation revokes all blocks that were not granted in it, so check which ones remain.
-        let taken = self.data_plane.nat_ports().granted(address, taken);
+        let taken = self.data_plane.nat_ports().granted_blocks(address, taken);
         let state = self.cluster.control.state();
         let more = next_provisional_blocks(&state, self.local_and_peer_ids(), address, &taken);
         if more.is_empty() {
@@ -146,7 +146,7 @@ impl PortBlockClaimer {
     fn apply_grants(&mut self, address: IpAddr, granted: &[u16]) {
         // Grant only new blocks: each grant makes the data plane report its shortage again, which would loop once no
         // blocks are left.
-        let known = self.data_plane.nat_ports().granted(address, granted);
+        let known = self.data_plane.nat_ports().granted_blocks(address, granted);
         if known.len() < granted.len() {
             self.data_plane.nat_ports().grant(address, granted);
         }
@@ -173,7 +173,7 @@ fn free_blocks(
     address: IpAddr,
 ) -> impl Iterator<Item = u16> {
     let granted = state.port_blocks().get(&address);
-    port_block::fallback_order(local_id, other)
+    port_block::block_order_without_quorum(local_id, other)
         .filter(move |block| granted.is_none_or(|granted| !granted.contains_key(block)))
 }
 

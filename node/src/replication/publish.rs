@@ -115,11 +115,11 @@ impl SessionPublisher {
         let now = self.clock.now();
         // Do not trace offers: one that was already accepted is never committed.
         let is_due = |change: &&SessionChange| {
-            now >= self.next_trace_at && change.rank().0 != Epoch::SESSION_OFFER
+            now >= self.next_trace_at && change.epoch_and_version().0 != Epoch::GROUP_TRANSFER_OFFER
         };
         let change = sessions.first().filter(is_due)?;
         self.next_trace_at = now + latency::TRACE_INTERVAL;
-        let (id, rank) = (change.id(), change.rank());
+        let (id, rank) = (change.id(), change.epoch_and_version());
         let published = TraceEvent::Published { id, rank, at: now };
         self.traces.offer(published).is_ok().then_some(id)
     }

@@ -43,7 +43,7 @@ pub(crate) struct SyncProgress {
 
 impl SyncProgress {
     /// Updates `is_behind`, unless the entries of the last checkpoint still have time to be applied.
-    fn check_log(&mut self, applied: u64, last_log: u64, now: Instant) {
+    fn update_apply_lag(&mut self, applied: u64, last_log: u64, now: Instant) {
         let is_recent = |(_, at): (u64, Instant)| now - at < APPLY_TIMEOUT;
         if !self.checkpoint.is_some_and(is_recent) {
             let due = self.checkpoint.map_or(last_log, |(index, _)| index);
@@ -67,7 +67,7 @@ impl Actor for SyncMonitor {
     async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
         let status = self.state.status();
         self.progress
-            .check_log(status.applied, status.last_log_index, now);
+            .update_apply_lag(status.applied, status.last_log_index, now);
         let is_current = status.health == Health::Ok && !self.progress.is_behind;
         let mut is_catching_up = self.progress.is_behind || status.applied < status.last_log_index;
         for (group, gate) in self.roles.gates().iter() {
@@ -118,7 +118,7 @@ mod tests {
             (12, 20, 300),
         ];
         let is_behind = samples.map(|(applied, last_log, ms)| {
-            progress.check_log(
+            progress.update_apply_lag(
                 applied,
                 last_log,
                 Instant::START + Duration::from_millis(ms),

@@ -32,13 +32,13 @@ const DNS_PORT: u16 = 53;
 
 /// Identifies a fetched address-set by its name, URL and host names, so that a change of source counts as a change of
 /// access.
-type SetIdentity = (Name, Option<String>, Vec<String>);
+type AddressSetIdentity = (Name, Option<String>, Vec<String>);
 
 /// Placeholder addresses for the policy analysis: one per IP family for each fetched address-set, and a lease for each
 /// DHCP client.
 pub(super) struct AddressPlaceholders {
     router: Name,
-    set_addresses: BTreeMap<SetIdentity, Arc<RangeSet>>,
+    set_addresses: BTreeMap<AddressSetIdentity, Arc<RangeSet>>,
     leases: BTreeMap<Name, LeasedAddress>,
 }
 
@@ -128,12 +128,16 @@ impl AddressPlaceholders {
         let policy = (valid.authority(), &self.fetched_placeholders(valid));
         let (plan, _) = plan::forwarding::compile(process, policy, router, node);
         let intent = RoutingIntent::of(router, node);
-        let dependent: Vec<_> = intent.dependent_routes.iter().map(|it| it.0).collect();
+        let dependent: Vec<_> = intent
+            .recursive_and_tracked_routes
+            .iter()
+            .map(|it| it.0)
+            .collect();
         let routing = Routing {
             fib: routing::add_dependent_routes(&plan.fib, &fib::Fib::default(), &dependent).fib,
             punt_filter: None,
             next_hops: Arc::new(NextHops {
-                live_routes: floating_routes(&intent),
+                live_routes: floating_static_route_fib(&intent),
                 ..NextHops::default()
             }),
         };
@@ -143,7 +147,7 @@ impl AddressPlaceholders {
         AnalysisInput {
             peer_addresses: plan::firewall::own_addresses(router),
             local_services: local_services(router, node, &topology),
-            dynamic_route_interfaces: learning_interfaces(router, &topology),
+            dynamic_route_interfaces: route_learning_interfaces(router, &topology),
             has_egress_assertion: assertions.any(|it| !it.conditions.egress.is_empty()),
             topology,
             routing,
@@ -151,7 +155,7 @@ impl AddressPlaceholders {
     }
 }
 
-fn set_identity(set: &AddressSet) -> SetIdentity {
+fn set_identity(set: &AddressSet) -> AddressSetIdentity {
     (set.name.clone(), set.url.clone(), set.host_names.clone())
 }
 
@@ -160,7 +164,7 @@ fn dhcp_client_interfaces(router: &Router) -> impl Iterator<Item = &NetworkInter
 }
 
 /// The nodes of `router` that need separate analysis: all if any has an unshared interface, otherwise only the first.
-pub(super) fn distinct_nodes(router: &Router) -> impl Iterator<Item = &Node> {
+pub(super) fn nodes_to_analyze(router: &Router) -> impl Iterator<Item = &Node> {
     let has_own = |node: &Node| {
         let mut devices = node.device_interfaces.iter();
         devices.any(|it| !it.is_shared() && it.host_device.is_none())
@@ -171,13 +175,13 @@ pub(super) fn distinct_nodes(router: &Router) -> impl Iterator<Item = &Node> {
 }
 
 /// A FIB of the prefixes that have several static routes, each with the next hops of all of them.
-fn floating_routes(intent: &RoutingIntent) -> fib::Fib {
+fn floating_static_route_fib(intent: &RoutingIntent) -> fib::Fib {
     let mut counts = BTreeMap::<_, usize>::new();
-    for route in &intent.fixed_routes {
+    for route in &intent.unconditional_routes {
         *counts.entry(route.prefix).or_default() += 1;
     }
     let mut hops = BTreeMap::<_, Vec<_>>::new();
-    let routes = intent.fixed_routes.iter();
+    let routes = intent.unconditional_routes.iter();
     for route in routes.filter(|it| counts.get(&it.prefix) > Some(&1)) {
         let alone = routing::compute(&intent.connected, std::slice::from_ref(route)).fib;
         let path = alone.get(route.prefix.trunc());
@@ -194,7 +198,7 @@ fn floating_routes(intent: &RoutingIntent) -> fib::Fib {
 }
 
 /// The interfaces on which routes can be learned: those with non-passive OSPF or a route to a BGP neighbour.
-fn learning_interfaces(router: &Router, topology: &Topology) -> Vec<Giid> {
+fn route_learning_interfaces(router: &Router, topology: &Topology) -> Vec<Giid> {
     let protocols = router.protocols.iter();
     let instances = protocols.clone().flat_map(|it| &it.ospf);
     let ospf = instances.flat_map(|it| &it.interfaces);
@@ -216,14 +220,19 @@ fn local_services(router: &Router, node: &Node, topology: &Topology) -> Vec<Loca
     let single = |key| (key, key);
     let forwarders = ::dhcp::Plan::new(router, node, &[]);
     let key_of = |giid: Giid| single(interface_key(Some(giid)));
-    let interfaces: RangeSet = forwarders.forwarders.keys().copied().map(key_of).collect();
+    let interfaces: RangeSet = forwarders
+        .dns_listen_addresses
+        .keys()
+        .copied()
+        .map(key_of)
+        .collect();
     let dns_ports = [Protocol::TCP, Protocol::UDP].map(|it| single(transport_key(it, DNS_PORT)));
     let dns = forwarders.dns_addresses().into_iter();
     let dns = dns.map(|address| LocalService {
         address,
         transports: RangeSet::from_iter(dns_ports),
         interfaces: interfaces.clone(),
-        frees_ports_elsewhere: true,
+        allows_port_reuse_on_other_interfaces: true,
         access: Access::new(Vec::new(), Scope::Public),
     });
     let host = HostServices::compile(router, node, topology);
@@ -237,7 +246,7 @@ fn local_services(router: &Router, node: &Node, topology: &Topology) -> Vec<Loca
             .iter()
             .fold(RangeSet::default(), |all, it| all.union(&it.to_range_set())),
         interfaces: RangeSet::from_iter(service.is_enabled.then(|| key_of(service.interface))),
-        frees_ports_elsewhere: false,
+        allows_port_reuse_on_other_interfaces: false,
         access: service.access.clone(),
     });
     dns.chain(host).collect()

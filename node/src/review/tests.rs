@@ -54,9 +54,9 @@ fn review_of_unchanged_example_configs_finds_no_problem_or_access_change() {
         include_str!("../../../proto/config/examples/dual-router.conf"),
         include_str!("../../../proto/config/examples/peers.conf"),
     ] {
-        let valid = config::check(&config::secrets::fill_placeholders(&config::secrets::hide(
-            text,
-        )))
+        let valid = config::check(&config::secrets::fill_placeholders(
+            &config::secrets::mask_secrets(text),
+        ))
         .unwrap();
         let ConfigReview {
             access_changes,

@@ -150,13 +150,13 @@ impl GroupRole {
         reason: SwitchoverReason,
         timeout: Duration,
     ) -> SwitchoverOutcome {
-        self.hand_over_since(self.clock.now(), reason, timeout)
+        self.release_role_and_wait(self.clock.now(), reason, timeout)
             .await
     }
 
     /// Releases the active role, and waits up to `timeout` for the outcome. Any transition since `started_at` counts,
     /// even one before this call.
-    pub(crate) async fn hand_over_since(
+    pub(crate) async fn release_role_and_wait(
         &self,
         started_at: Instant,
         reason: SwitchoverReason,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft::Control;
+use raft::ControlGroupHandle;
 use raft_state::{ControlCommand, RoutingConvergence};
 use routing::SweepCause;
 use runtime::{Clock, Mailbox};
@@ -17,13 +17,16 @@ const RECORD_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Builds the routing convergence record from a sweep of stale routes; `None` if this node is not active for `role` or
 /// the protocol was unconfigured.
-pub(super) fn from_sweep(record: &SweepRecord, role: &GroupRole) -> Option<RoutingConvergence> {
+pub(super) fn convergence_record_from_sweep(
+    record: &SweepRecord,
+    role: &GroupRole,
+) -> Option<RoutingConvergence> {
     let sweep = &record.sweep;
     Some(RoutingConvergence {
         group: role.name.clone(),
         epoch: role.gate.active_epoch()?,
         protocol: sweep.origin.as_str().to_owned(),
-        stale_hold_ms: millis(sweep.held_for),
+        stale_hold_ms: millis(sweep.retention_time),
         unmet_conditions: match &sweep.cause {
             SweepCause::Converged => Vec::new(),
             SweepCause::HoldTimeExpired(awaited) => awaited.clone(),
@@ -36,9 +39,9 @@ pub(super) fn from_sweep(record: &SweepRecord, role: &GroupRole) -> Option<Routi
 }
 
 /// Commits each queued convergence record to the control group, with retries, until the queue closes. Cancel safe.
-pub(super) async fn commit_records(
+pub(super) async fn commit_convergence_records(
     mut records: Mailbox<RoutingConvergence>,
-    control: Control,
+    control: ControlGroupHandle,
     clock: Clock,
 ) {
     while let Some(record) = records.next().await {

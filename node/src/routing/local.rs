@@ -37,7 +37,7 @@ pub(super) struct LocalStack {
     pub(super) start_failure: Option<(String, Instant)>,
     /// For each BGP neighbour: since when it has had this node's routes, and whether it is a graceful restart helper.
     bgp_announcements: BTreeMap<IpAddr, (Instant, bool)>,
-    collision_guard: frr::CollisionGuard,
+    collision_guard: frr::BgpCollisionGuard,
 }
 
 pub(super) struct StackInputs {
@@ -78,7 +78,7 @@ impl LocalStack {
 
     /// Returns the configuration event for the RIB, if `protocols` has changed it.
     pub(super) fn configure(&mut self, protocols: &Protocols) -> Option<Event> {
-        let origins = configured_origins(protocols).collect();
+        let origins = configured_route_origins(protocols).collect();
         let event = Some(Event::Configured(origins, protocols.hold_fib_time));
         let before = std::mem::replace(&mut self.last_config_event, event.clone());
         event.filter(|_| before != self.last_config_event)
@@ -112,7 +112,11 @@ impl LocalStack {
         let bgp = intent.protocols.as_ref().and_then(|it| it.bgp.as_ref());
         let asks = bgp.is_some_and(|bgp| bgp.restart == RestartMode::Enabled);
         let record = |sweep: routing::StaleRouteSweep| {
-            let (swept, kept, held_for) = (sweep.routes_removed, sweep.routes_kept, sweep.held_for);
+            let (swept, kept, held_for) = (
+                sweep.routes_removed,
+                sweep.routes_kept,
+                sweep.retention_time,
+            );
             let (protocol, cause) = (sweep.origin.as_str(), &sweep.cause);
             tracing::info!(
                 event = "sweep",
@@ -159,7 +163,7 @@ impl LocalStack {
         if self.instance.as_mut().is_some_and(|run| {
             run.inputs.intent.punt_interfaces != intent.punt_interfaces
                 || version.is_some_and(|it| it != run.version)
-                || run.needs_other_directory(&ctx.default_socket_directory)
+                || run.needs_other_socket_directory(&ctx.default_socket_directory)
         }) {
             self.stop(now);
         }
@@ -181,7 +185,7 @@ impl LocalStack {
             plan: Arc::clone(&run.desired.get().plan),
             may_start: version.is_some(),
             links_down,
-            converging: holding.map(|(origin, _)| *origin).collect(),
+            converging_protocols: holding.map(|(origin, _)| *origin).collect(),
         });
         self.protect_graceful_restart(&intent, now);
     }
@@ -200,11 +204,11 @@ impl LocalStack {
         let (addresses, sessions) = (neighbors.map(|it| it.address), &status.observation.sessions);
         let guard = &mut self.collision_guard;
         let refused = guard.neighbors_to_refuse(addresses, sessions, now);
-        if refused != run.punt_filter.outgoing_only
+        if refused != run.punt_filter.outgoing_only_bgp_neighbors
             || status.restarting_ospf_links != run.punt_filter.restarting_ospf
         {
             let speaker = Arc::make_mut(&mut run.punt_filter);
-            (speaker.outgoing_only, speaker.restarting_ospf) =
+            (speaker.outgoing_only_bgp_neighbors, speaker.restarting_ospf) =
                 (refused, status.restarting_ospf_links);
         }
     }
@@ -222,7 +226,7 @@ impl LocalStack {
     }
 }
 
-pub(super) fn configured_origins(protocols: &Protocols) -> impl Iterator<Item = Origin> {
+pub(super) fn configured_route_origins(protocols: &Protocols) -> impl Iterator<Item = Origin> {
     let bgp = protocols.bgp.iter().map(|_| Origin::Bgp);
     bgp.chain(protocols.ospf.iter().map(|_| Origin::Ospf))
 }
@@ -270,7 +274,7 @@ impl StackInstance {
 
     /// Whether an FRR daemon has exited and cannot create its socket again, because the default directory `usual` has
     /// become unwritable.
-    fn needs_other_directory(&mut self, usual: &Path) -> bool {
+    fn needs_other_socket_directory(&mut self, usual: &Path) -> bool {
         let status = self.status.get();
         let daemons = status.daemons.values();
         let failures = daemons.filter_map(|it| it.last_failure.as_ref());
@@ -296,7 +300,7 @@ impl StackInstance {
             return;
         };
         let held = dependent.iter().filter(|route| !route.is_gateway_down);
-        let fixed = intent.fixed_routes.iter().cloned();
+        let fixed = intent.unconditional_routes.iter().cloned();
         let statics = fixed.chain(held.map(|it| (*it).into()));
         let setting = PlanInputs {
             protocols,
@@ -312,7 +316,7 @@ impl StackInstance {
         self.punt_filter = Arc::new(RoutingPuntFilter {
             pim_interfaces: pim.filter(|it| !it.is_passive).map(|it| it.giid).collect(),
             bgp_neighbors: neighbors().map(|it| it.address).collect(),
-            outgoing_only: BTreeSet::new(),
+            outgoing_only_bgp_neighbors: BTreeSet::new(),
             loopbacks: protocols.loopbacks.iter().copied().collect(),
             restarting_ospf: BTreeSet::new(),
             bfd_peers: with_bfd.map(|it| it.address).collect(),

@@ -36,7 +36,7 @@ pub(super) struct NextHopMonitor {
     peer_failures: PeerFailures,
     /// The interfaces on which this node was standby at the last poll.
     standby_interfaces: BTreeSet<Giid>,
-    /// The next hop of each static route in [`RoutingIntent::fixed_routes`], in the same order.
+    /// The next hop of each static route in [`RoutingIntent::unconditional_routes`], in the same order.
     static_route_hops: Vec<Option<Hop>>,
     /// Since when each gateway has been failing.
     failing_gateways: BTreeMap<Hop, Instant>,
@@ -58,7 +58,7 @@ impl NextHopMonitor {
         node: &Node,
     ) {
         let hop_of = |it| static_route_next_hop(intent, it);
-        self.static_route_hops = intent.fixed_routes.iter().map(hop_of).collect();
+        self.static_route_hops = intent.unconditional_routes.iter().map(hop_of).collect();
         self.service_paths.configure(authority, router, node);
         self.intent = Arc::clone(intent);
         (self.is_reconfigured, self.poll_at) = (true, Some(Instant::START));
@@ -68,7 +68,7 @@ impl NextHopMonitor {
     pub(super) fn is_idle(&self) -> bool {
         self.service_paths.is_empty()
             && self.static_route_hops.is_empty()
-            && self.intent.dependent_routes.is_empty()
+            && self.intent.recursive_and_tracked_routes.is_empty()
             && self.intent.protocols.is_none()
     }
 
@@ -125,7 +125,7 @@ impl NextHopMonitor {
         if std::mem::take(&mut self.is_reconfigured) || next != *self.state {
             self.replace_state(next);
         }
-        let period = if self.is_steady(ctx) {
+        let period = if self.are_links_and_probes_healthy(ctx) {
             IDLE_POLL_INTERVAL
         } else {
             FAST_POLL_INTERVAL
@@ -134,7 +134,7 @@ impl NextHopMonitor {
     }
 
     /// Whether every link is up, and every probe that this node sends has been answered.
-    fn is_steady(&self, ctx: &RoutingContext) -> bool {
+    fn are_links_and_probes_healthy(&self, ctx: &RoutingContext) -> bool {
         let responsive = ctx.data_plane.routes().responsive_gateways();
         let mut silent = self.state.probed_gateways.difference(&responsive);
         self.failing_links.is_empty()
@@ -174,7 +174,7 @@ impl NextHopMonitor {
     }
 
     /// The IDs of dead gateways and failed service paths, for the status message to the peer.
-    pub(super) fn failure_ids(&self) -> Vec<u64> {
+    pub(super) fn failed_gateway_and_path_ids(&self) -> Vec<u64> {
         let state = &self.state;
         let dead = state.dead_gateways.intersection(&state.probed_gateways);
         let gateways = dead.copied().map(gateway_id);
@@ -188,7 +188,11 @@ impl NextHopMonitor {
             let state = if dead.contains(hop) { "dead" } else { "live" };
             tracing::warn!(event = "next-hop", gateway = %hop.neighbor, state, "next hop changed state");
         }
-        let routes = self.intent.fixed_routes.iter().zip(&self.static_route_hops);
+        let routes = self
+            .intent
+            .unconditional_routes
+            .iter()
+            .zip(&self.static_route_hops);
         let live: Vec<_> = routes
             .filter(|(_, hop)| hop.is_none_or(|it| next.is_live(it)))
             .map(|(route, _)| route.clone())
@@ -198,14 +202,18 @@ impl NextHopMonitor {
     }
 
     /// The display names of the services and static routes that have no live next hop.
-    pub(super) fn unreachable_names(
+    pub(super) fn unreachable_service_and_route_names(
         &self,
         routing: &Routing,
         dependent: &[routing::DependentRoute],
     ) -> BTreeSet<String> {
         let is_live = |hop: &Hop| self.state.is_live(*hop);
 
-        let fixed = self.intent.fixed_routes.iter().zip(&self.static_route_hops);
+        let fixed = self
+            .intent
+            .unconditional_routes
+            .iter()
+            .zip(&self.static_route_hops);
         let fixed = fixed.filter(|(_, hop)| !hop.iter().all(is_live));
         let lost = dependent.iter().filter(|it| it.is_gateway_down);
         let lost = lost.map(|it| it.prefix);
@@ -226,8 +234,8 @@ impl NextHopMonitor {
 }
 
 /// Returns the next-hop `state` with its live static routes recomputed for the configuration `intent`.
-pub(crate) fn with_static_routes_of(intent: &RoutingIntent, state: &NextHops) -> NextHops {
-    let mut live = intent.fixed_routes.clone();
+pub(crate) fn with_recomputed_static_routes(intent: &RoutingIntent, state: &NextHops) -> NextHops {
+    let mut live = intent.unconditional_routes.clone();
     live.retain(|route| static_route_next_hop(intent, route).is_none_or(|it| state.is_live(it)));
     NextHops {
         live_routes: routing::compute(&intent.connected, &live).fib,

@@ -32,9 +32,9 @@ impl PeerFailures {
         standby: &BTreeSet<Giid>,
     ) {
         let peer = ctx.site.peer().filter(|_| !standby.is_empty());
-        if let Some((report, at)) = peer
-            .and_then(|it| status_message::latest_if_new(&ctx.state_group, it.id, self.received_at))
-        {
+        if let Some((report, at)) = peer.and_then(|it| {
+            status_message::latest_report_if_new(&ctx.state_group, it.id, self.received_at)
+        }) {
             self.reported_ids = report.facts.traffic.failed_paths.into_iter().collect();
             self.received_at = Some(at);
         }

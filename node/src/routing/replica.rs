@@ -18,7 +18,7 @@ const MAX_REPLICA_LAG: Duration = Duration::from_secs(5);
 pub(super) struct RouteReplica {
     /// Whether this node has loaded the replicated routes into its RIB. Publishing before that would withdraw routes
     /// from the peer.
-    pub(super) has_inherited: bool,
+    pub(super) has_loaded_replicated_routes: bool,
     /// Checksums of the recent local route tables, each with the last time it was current.
     recent_checksums: VecDeque<(u64, Instant)>,
     /// Since when the replicated routes have matched none of the recent local route tables.
@@ -28,12 +28,14 @@ pub(super) struct RouteReplica {
 impl RouteReplica {
     /// Returns the committed routes once, as soon as this node is a voter in a state group with a leader.
     pub(super) fn take_committed_routes(&mut self, ctx: &RoutingContext) -> Option<Fib> {
-        if self.has_inherited {
+        if self.has_loaded_replicated_routes {
             return None;
         }
         let status = ctx.state_group.status();
-        self.has_inherited = status.health == Health::Ok && is_voter(&status, ctx.site.id);
-        self.has_inherited.then(|| ctx.state_group.routes().fib)
+        self.has_loaded_replicated_routes =
+            status.health == Health::Ok && is_voter(&status, ctx.site.id);
+        self.has_loaded_replicated_routes
+            .then(|| ctx.state_group.routes().fib)
     }
 
     /// Records the checksum of the learned routes, and returns the routes to replicate; `None` until the committed
@@ -51,7 +53,7 @@ impl RouteReplica {
         let committed = ctx.state_group.routes().fib.checksum();
         let differs = self.recent_checksums.iter().all(|it| it.0 != committed);
         self.differs_since = differs.then(|| self.differs_since.unwrap_or(now));
-        self.has_inherited.then(|| learnt.clone())
+        self.has_loaded_replicated_routes.then(|| learnt.clone())
     }
 
     pub(super) fn is_behind(&self, now: Instant) -> bool {

@@ -10,7 +10,7 @@ pub(super) fn choose(usual: &Path) -> PathBuf {
     let Err(error) = check_writable(usual) else {
         return usual.to_owned();
     };
-    let fallback = proto::socket_path::fallback_path(usual);
+    let fallback = proto::socket_path::fallback_socket_path(usual);
     if check_writable(&fallback).is_err() {
         return usual.to_owned();
     }

@@ -24,7 +24,7 @@ pub(crate) struct RouteUpdateStats {
     /// The distribution of the time from a route update to the publication of its FIB version.
     pub(crate) fib_latencies: DurationHistogram,
     /// The durations of stale-route holds, each from its start to its sweep.
-    pub(crate) hold_durations: DurationHistogram,
+    pub(crate) stale_route_hold_durations: DurationHistogram,
     /// The durations of graceful restarts: the holds during which stale routes were in use.
     pub(crate) restart_durations: DurationHistogram,
     /// For each routing protocol, whether stale routes have been in use during its current hold.
@@ -63,9 +63,9 @@ impl RouteUpdateStats {
         let restarting = self.restarting.get_mut(sweep.origin as usize);
         let was_restarting = restarting.is_some_and(std::mem::take);
         if sweep.cause != SweepCause::NotConfigured {
-            self.hold_durations.add(sweep.held_for);
+            self.stale_route_hold_durations.add(sweep.retention_time);
             if was_restarting {
-                self.restart_durations.add(sweep.held_for);
+                self.restart_durations.add(sweep.retention_time);
             }
         }
     }
@@ -117,7 +117,7 @@ mod tests {
         let sweep = StaleRouteSweep {
             origin: Origin::Bgp,
             cause: SweepCause::Converged,
-            held_for: Duration::from_secs(3),
+            retention_time: Duration::from_secs(3),
             routes_removed: 0,
             routes_kept: 1,
         };
@@ -129,7 +129,7 @@ mod tests {
         updates.record_sweep(&sweep);
         assert_eq!(
             [
-                updates.hold_durations.count(),
+                updates.stale_route_hold_durations.count(),
                 updates.restart_durations.count()
             ],
             [2, 1]

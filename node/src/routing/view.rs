@@ -30,7 +30,7 @@ pub(crate) struct RoutingSnapshot {
     /// The recursive or tracked static routes whose gateway cannot be resolved.
     pub(crate) unresolved_routes: Vec<UnresolvedRoute>,
     /// The routes learned by routing protocols, on this node or on its peer.
-    pub(crate) learnt: Fib,
+    pub(crate) learned_routes: Fib,
     /// The routing state published to the data plane.
     pub(crate) routing: Routing,
     /// The state of FRR and its RIB; `None` while routing is not placed on this node.
@@ -38,7 +38,7 @@ pub(crate) struct RoutingSnapshot {
     pub(crate) sweeps: Vec<SweepRecord>,
     pub(crate) faults: Vec<RoutingFault>,
     /// Services and routes without a live next hop.
-    pub(crate) unreachable: BTreeSet<String>,
+    pub(crate) unreachable_names: BTreeSet<String>,
     pub(crate) service_paths: Arc<Vec<super::service_paths::PathStatus>>,
     /// The IDs of dead gateways and failed service paths, for the status message to the peer.
     pub(crate) failed_paths: Vec<u64>,
@@ -73,11 +73,11 @@ pub(crate) struct SweepRecord {
 }
 
 impl RoutingSnapshot {
-    pub(super) fn of(router: &RoutingActor, learnt: Fib) -> Self {
+    pub(super) fn of(router: &RoutingActor, learned_routes: Fib) -> Self {
         let (intent, here) = (&router.intent, router.local_stack.as_ref());
         let before = router.ctx.snapshot.get();
         let is_as_before = Arc::ptr_eq(&before.intent, intent)
-            && before.learnt.checksum() == learnt.checksum()
+            && before.learned_routes.checksum() == learned_routes.checksum()
             && before.dependent_routes == router.dependent_routes;
         let computed = if is_as_before {
             ComputedRoutes {
@@ -86,11 +86,11 @@ impl RoutingSnapshot {
             }
         } else {
             let configured = &intent.configured_routes.fib;
-            routing::add_dependent_routes(configured, &learnt, &router.dependent_routes)
+            routing::add_dependent_routes(configured, &learned_routes, &router.dependent_routes)
         };
         let stack = here.map(|here| StackView {
             socket_directory: router.socket_directory().to_owned(),
-            is_connected: here.rib.is_connected(),
+            is_connected: here.rib.is_zebra_connected(),
             stale_routes: here.rib.stale().clone(),
             selected_route_counts: Origin::ALL
                 .map(|origin| (origin, here.rib.selected_route_count(origin)))
@@ -112,15 +112,15 @@ impl RoutingSnapshot {
             intent: Arc::clone(intent),
             dependent_routes: router.dependent_routes.clone(),
             unresolved_routes: computed.unresolved,
-            learnt,
+            learned_routes,
             routing: Routing {
                 fib: computed.fib,
                 punt_filter: here.and_then(LocalStack::punt_filter),
                 next_hops: Arc::clone(&router.next_hops.state),
             },
-            unreachable: BTreeSet::new(),
+            unreachable_names: BTreeSet::new(),
             service_paths: Arc::clone(&router.next_hops.service_paths.statuses),
-            failed_paths: router.next_hops.failure_ids(),
+            failed_paths: router.next_hops.failed_gateway_and_path_ids(),
             stack,
             sweeps: router.sweeps.iter().cloned().collect(),
             faults,
@@ -137,7 +137,7 @@ impl RoutingSnapshot {
             || before.stack.is_some()
             || !Arc::ptr_eq(&self.intent, &before.intent)
             || self.dependent_routes != before.dependent_routes
-            || self.learnt.checksum() != before.learnt.checksum()
+            || self.learned_routes.checksum() != before.learned_routes.checksum()
             || !Arc::ptr_eq(&self.routing.next_hops, &before.routing.next_hops)
             || self.faults != before.faults
             || self.service_paths != before.service_paths

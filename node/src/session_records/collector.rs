@@ -33,7 +33,7 @@ fn ipfix_header(origin: &RecordOrigin, sequence: u64, clock: Clock) -> Header {
     Header {
         unix_ms: clock.unix_millis(),
         sequence,
-        domain: origin.observation_domain,
+        observation_domain: origin.observation_domain,
     }
 }
 
@@ -113,7 +113,7 @@ impl Collector {
         }
         if let Err(error) = self.try_send(origin, clock) {
             let connection = self.connection.take();
-            let unconfirmed = connection.map_or(0, |it| it.unconfirmed_count());
+            let unconfirmed = connection.map_or(0, |it| it.unconfirmed_record_count());
             self.sent -= unconfirmed;
             self.lost += unconfirmed;
             (self.retry_at, self.next_templates_at) =

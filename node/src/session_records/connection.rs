@@ -98,7 +98,7 @@ impl CollectorConnection {
     }
 
     /// The number of sent records that may not have arrived if the connection fails now.
-    pub(super) fn unconfirmed_count(&self) -> u64 {
+    pub(super) fn unconfirmed_record_count(&self) -> u64 {
         self.unconfirmed_records.iter().map(|it| it.1).sum()
     }
 }

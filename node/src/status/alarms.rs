@@ -159,7 +159,7 @@ fn set_root_causes(shown: Vec<&mut Alarm>) {
 
 pub(crate) fn shelving_rules<'a>(ctx: &NodeView, valid: &'a Valid) -> Option<AlarmShelves<'a>> {
     let router = valid.router(&ctx.identity.router)?;
-    Some(AlarmShelves::new(&valid.authority().shelves, router))
+    Some(AlarmShelves::new(&valid.authority().alarm_shelves, router))
 }
 
 fn alarm_source(ctx: &NodeView, key: &AlarmKey) -> String {

@@ -28,7 +28,13 @@ impl Query for ShowHaDriftRequest {
         if let Some(peer) = status.status_of(ctx.identity.peer().as_ref()) {
             let name = peer.peer.name.as_str();
             let tables = format!("programmed on {name} with agreed here");
-            let row = comparison_row(ctx, (here, tables), &peer.equality, None, peer.received_at);
+            let row = table_comparison_row(
+                ctx,
+                (here, tables),
+                &peer.table_equality,
+                None,
+                peer.received_at,
+            );
             reply.comparisons.push(row);
             let flows = [&peer.report.outbound, &peer.report.inbound];
             let drift = &peer.report.drift;
@@ -50,16 +56,16 @@ fn add_audit_rows(
 ) {
     let tables = "programmed with agreed".to_owned();
     let differing = Some(drift.sessions_differing);
-    let row = comparison_row(ctx, (node, tables), &drift.comparison, differing, at);
+    let row = table_comparison_row(ctx, (node, tables), &drift.comparison, differing, at);
     reply.comparisons.push(row);
     reply.directions.extend([
-        direction_row(node, "to-cluster", outbound),
-        direction_row(node, "from-cluster", inbound),
+        replication_direction_row(node, "to-cluster", outbound),
+        replication_direction_row(node, "from-cluster", inbound),
     ]);
     reply.repairs.push(repairs_row(node, drift));
 }
 
-fn comparison_row(
+fn table_comparison_row(
     ctx: &NodeView,
     (by, tables): (&str, String),
     equality: &TableEquality,
@@ -79,7 +85,11 @@ fn comparison_row(
     }
 }
 
-fn direction_row(node: &str, name: &str, figures: &DirectionStats) -> ReplicationDirection {
+fn replication_direction_row(
+    node: &str,
+    name: &str,
+    figures: &DirectionStats,
+) -> ReplicationDirection {
     ReplicationDirection {
         node: node.to_owned(),
         way: name.to_owned(),

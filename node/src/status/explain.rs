@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use ::ha::NotReadyReason;
-use ::ha::explain::{Component, Consequence, DetectionTimers, ExplainInputs, predict_failures};
+use ::ha::explain::{
+    Component, DetectionTimers, ExplainInputs, FailurePrediction, predict_failures,
+};
 use ::vrrp::GroupStatus;
 use ops::ApiError;
 use proto::ops::{HaConsequence, HaExplainReply, ShowHaExplainRequest};
@@ -19,7 +21,7 @@ impl Query for ShowHaExplainRequest {
         let pair = ctx.health.get().pair.clone();
         let peer = pair.as_ref().and_then(|it| it.peer.as_ref());
         let answers_on = if peer.is_some_and(|peer| !peer.has_heartbeats) {
-            find_device_to_peer(ctx).await
+            find_device_reaching_peer(ctx).await
         } else {
             None
         };
@@ -40,7 +42,7 @@ pub(crate) fn failure_consequences(ctx: &NodeView) -> Vec<HaConsequence> {
 
 fn consequence_rows(
     ctx: &NodeView,
-    peer_replies_on: Option<&Name>,
+    peer_reply_interface: Option<&Name>,
 ) -> Result<Vec<HaConsequence>, ApiError> {
     let missing = "shared interface, and therefore no failover target";
     let first = ctx.roles.first();
@@ -58,14 +60,15 @@ fn consequence_rows(
         let group = pair.groups.iter().find(|group| group.name == role.name);
         let of_group = group.map(|group| pair.for_group(group));
         let consequences = predict_failures(&ExplainInputs {
-            peer_replies_on,
+            peer_reply_interface,
             facts: of_group.as_ref().unwrap_or(&pair),
-            sessions: Some(verdict.installed_table.sessions).filter(|_| !is_isolated),
+            sessions: Some(verdict.installed_session_table.sessions).filter(|_| !is_isolated),
             interfaces: &interfaces,
             timers: failover_timers(&status),
         });
-        let is_between =
-            |it: &Consequence| matches!(it.component, Component::HaLink(_) | Component::Witness(_));
+        let is_between = |it: &FailurePrediction| {
+            matches!(it.component, Component::HaLink(_) | Component::Witness(_))
+        };
         let (shared, own): (Vec<_>, Vec<_>) = consequences.into_iter().partition(is_between);
         let row = |it| consequence_row(it, ctx.roles.display_label(role));
         all.extend(own.into_iter().map(row));
@@ -79,9 +82,9 @@ fn consequence_rows(
 }
 
 /// Probes the peer's own addresses on the shared interfaces, and returns the first device on which it replies.
-async fn find_device_to_peer(ctx: &NodeView) -> Option<Name> {
+async fn find_device_reaching_peer(ctx: &NodeView) -> Option<Name> {
     let valid = ctx.running_config.get().valid.clone();
-    let (router, node) = ctx.identity.locate(&valid).ok()?;
+    let (router, node) = ctx.identity.find_router_and_node(&valid).ok()?;
     let peer = router.node(ctx.identity.peer()?.name.as_str())?;
     let clock = ctx.clock;
     let ask = |(device, neighbour): (Name, ProbeDestination)| {
@@ -108,16 +111,18 @@ fn failover_timers(status: &GroupStatus) -> DetectionTimers {
         detection_time: status.failure_detection_time(),
         // An active node without heartbeats from the peer cannot know whether its advertisements arrive, so assume the
         // hold.
-        probe_hold: if status.is_held_by_probes || is_active && status.peer.is_none() {
+        dual_active_probe_delay: if status.is_takeover_blocked_by_probes
+            || is_active && status.peer.is_none()
+        {
             ::vrrp::PROBE_HOLD_TIME
         } else {
             Duration::ZERO
         },
-        skew: status.interval * (256 - u32::from(priority)) / 256,
+        skew_time: status.interval * (256 - u32::from(priority)) / 256,
     }
 }
 
-fn consequence_row(consequence: Consequence, group: Option<String>) -> HaConsequence {
+fn consequence_row(consequence: FailurePrediction, group: Option<String>) -> HaConsequence {
     let (kind, name) = match consequence.component {
         Component::Active(name) => ("active-node", name),
         Component::Standby(name) => ("standby-node", name),
@@ -130,7 +135,7 @@ fn consequence_row(consequence: Consequence, group: Option<String>) -> HaConsequ
         name,
         group,
         effect: consequence.effect,
-        gap_ms: consequence.gap.map(crate::process::format::millis),
+        gap_ms: consequence.outage_time.map(crate::process::format::millis),
         sessions_lost: consequence.sessions_lost,
     }
 }

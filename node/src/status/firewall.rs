@@ -21,8 +21,11 @@ const MAX_SHOWN_VALUES: usize = 16;
 
 pub(crate) fn answer_firewall(ctx: &NodeView, limit: usize) -> Result<FirewallReply, ApiError> {
     let (valid, flows) = (ctx.valid_config(), ctx.data_plane.flows());
-    let (policy, hits) = (flows.policy(), flows.hits());
-    let (router, node) = ctx.identity.locate(&valid).map_err(ApiError::refused)?;
+    let (policy, hits) = (flows.policy(), flows.policy_hits());
+    let (router, node) = ctx
+        .identity
+        .find_router_and_node(&valid)
+        .map_err(ApiError::refused)?;
     let firewall = &valid.authority().firewall;
     let mut bound = ListLimiter {
         limit: limit.min(MAX_LIST_ENTRIES),
@@ -101,7 +104,7 @@ fn rule_entry(rule: &FirewallRule, policy: &Policy, hits: &PolicyHits) -> Firewa
     let log = rule.log.then(|| "log".to_owned());
     let base = match_any_entry("rule", &rule.number.to_string(), action);
     FirewallEntry {
-        hits: label.map(|it| hits.of_rule(it)),
+        hits: label.map(|it| hits.rule_hits(it)),
         rate_limited: limited_label.map(|it| hits.rate_limit_drops(it)),
         options: log.into_iter().chain(limit).collect(),
         description: rule.description.clone(),
@@ -156,14 +159,14 @@ fn join_conditions<const N: usize>(conditions: [Option<String>; N]) -> String {
     }
 }
 
-fn first_values(values: &[impl ToString]) -> Vec<String> {
+fn truncated_value_list(values: &[impl ToString]) -> Vec<String> {
     let first = values.iter().take(MAX_SHOWN_VALUES);
     first.map(ToString::to_string).collect()
 }
 
 /// Joins the first `MAX_SHOWN_VALUES` values with commas, followed by "and N more" if there are others.
 fn abbreviated_list(values: &[impl ToString]) -> String {
-    let first = first_values(values);
+    let first = truncated_value_list(values);
     match values.len() - first.len() {
         0 => first.join(", "),
         more => format!("{} and {more} more", first.join(", ")),
@@ -195,7 +198,7 @@ fn port_set_row(set: &PortSet) -> FirewallSet {
     FirewallSet {
         name: set.name.to_string(),
         kind: "port-set".to_owned(),
-        values: first_values(&set.ports),
+        values: truncated_value_list(&set.ports),
         value_count: set.ports.len() as u64,
         ..FirewallSet::default()
     }

@@ -52,12 +52,12 @@ impl Query for ShowServicesRequest {
     async fn answer(self, ctx: &NodeView) -> Result<ServicesReply, ApiError> {
         let filter = &NameFilter::new(self.limit, self.name);
         let (valid, flows) = (ctx.valid_config(), ctx.data_plane.flows());
-        let (policy, hits) = (flows.policy(), flows.hits());
+        let (policy, hits) = (flows.policy(), flows.policy_hits());
         let row = |(name, service): (&str, &Service)| {
             let rules = policy.access_rules(&service.name);
             let sum = |allows: bool| -> u64 {
                 let matching = rules.iter().filter(|it| it.allows == allows);
-                matching.map(|it| hits.of_rule(it)).sum()
+                matching.map(|it| hits.rule_hits(it)).sum()
             };
             let names = service.interfaces.iter();
             let interfaces = names.map(|it| format!("interface {it}"));
@@ -65,7 +65,7 @@ impl Query for ShowServicesRequest {
             let senders = service.multicast_senders.iter();
             let rule_hits = rules.iter().map(|it| RuleHits {
                 rule: it.text.to_string(),
-                hits: hits.of_rule(it),
+                hits: hits.rule_hits(it),
             });
             ServiceHits {
                 name: name.to_owned(),
@@ -101,8 +101,8 @@ fn sender_rule_text(rule: &AccessPolicy) -> String {
 impl Query for ShowTenantsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<TenantsReply, ApiError> {
         let filter = &NameFilter::new(self.limit, self.name);
-        let (valid, hits) = (ctx.valid_config(), ctx.data_plane.flows().hits());
-        let located = ctx.identity.locate(&valid);
+        let (valid, hits) = (ctx.valid_config(), ctx.data_plane.flows().policy_hits());
+        let located = ctx.identity.find_router_and_node(&valid);
         let nodes = located.iter().map(|(_, node)| *node);
         let interfaces: Vec<_> = nodes.flat_map(plan::network_interfaces).collect();
         let tenants = valid.authority().tenants.iter();
@@ -110,7 +110,7 @@ impl Query for ShowTenantsRequest {
         let all = filter_by_name("tenant", tenants.chain([("<global>", None)]), filter)?;
         let rows = all.iter().take(filter.limit).map(|&(name, tenant)| {
             let key = tenant.map(|it| &it.name);
-            let counts = hits.of_tenant(key);
+            let counts = hits.tenant_hits(key);
             let members = tenant.into_iter().flat_map(|it| &it.members);
             let prefixes = members.flat_map(|it| &it.prefixes);
             let own = interfaces.iter().filter(|it| it.tenant.as_ref() == key);

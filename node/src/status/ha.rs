@@ -67,10 +67,13 @@ pub(crate) fn answer_ha(ctx: &NodeView) -> HaReply {
             state: leader_name(ctx, &ctx.cluster.state.status()),
         }),
         config_revision,
-        sessions: verdict.installed_table.sessions,
-        sessions_checksum: format!("{:016x}", verdict.installed_table.checksum),
-        sessions_agreed: Some(verdict.committed_table.sessions),
-        sessions_agreed_checksum: Some(format!("{:016x}", verdict.committed_table.checksum)),
+        sessions: verdict.installed_session_table.sessions,
+        sessions_checksum: format!("{:016x}", verdict.installed_session_table.checksum),
+        sessions_agreed: Some(verdict.committed_session_table.sessions),
+        sessions_agreed_checksum: Some(format!(
+            "{:016x}",
+            verdict.committed_session_table.checksum
+        )),
         session_lag_ms: millis(verdict.replication_lag),
         links: ha_links.map(|it| ha_link_row(it, has_peer)).collect(),
         failovers: failover_rows(ctx),
@@ -106,7 +109,7 @@ pub(crate) fn failed_checks(ctx: &NodeView, failed: Vec<CheckFailure>) -> Vec<Fa
 
 fn storage_status(ctx: &NodeView) -> Option<HaStorage> {
     let health = ctx.cluster.control.storage_health();
-    let room = health.headroom?;
+    let room = health.disk_space?;
     let waiting = health.blocked_write.map(|it| ctx.clock.now() - it.since);
     Some(HaStorage {
         free_bytes: room.free_bytes,

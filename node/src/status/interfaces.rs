@@ -48,7 +48,7 @@ fn interface_row(ctx: &NodeView, status: &InterfaceStatus) -> Interface {
         gateways: gateways.map(|it| it.to_string()).collect(),
         tx_errors: status.traffic.tx_drops,
         fast_path: fast_path.to_owned(),
-        fast_path_reason: status.tc_reason.clone(),
+        fast_path_reason: status.tc_fallback_reason.clone(),
         fast_path_packets: status.traffic.fast_path_packets,
         fast_path_missing,
         name: status.name.to_string(),
@@ -75,7 +75,7 @@ fn configured_addresses(
     status: &InterfaceStatus,
 ) -> Option<(String, Vec<Address>)> {
     let valid = ctx.valid_config();
-    let (_, node) = ctx.identity.locate(&valid).ok()?;
+    let (_, node) = ctx.identity.find_router_and_node(&valid).ok()?;
     node.device_interfaces.iter().find_map(|device| {
         let mut networks = device.network_interfaces.iter();
         let interface = networks.find(|it| it.giid == status.giid)?;

@@ -48,7 +48,7 @@ pub(crate) fn member_row(
     record: Option<&MemberRecord>,
 ) -> Option<ClusterMember> {
     let status = control.member(id)?;
-    let stays = record.is_none_or(Membership::is_regular_member);
+    let stays = record.is_none_or(Membership::is_not_being_removed);
     let newest = record.and_then(|record| record.certificates.first());
     let known = record.map_or(0, |record| record.certificates.len());
     let reported = record.map(|record| record.software.clone());

@@ -18,7 +18,7 @@ impl Query for ShowMulticastRequest {
         let configured = valid.router(&ctx.identity.router);
         let pim = configured.and_then(crate::plan::multicast::pim_settings);
         let router = ctx.multicast.router();
-        let (fresh, stale) = router.pim_states();
+        let (fresh, stale) = router.fresh_and_stale_pim_state();
         let neighbors = fresh.neighbors.union(&stale.neighbors);
         let neighbors = neighbors.map(|it| PimNeighbor {
             interface: ctx.interface_name(it.0),
@@ -45,7 +45,7 @@ impl Query for ShowMulticastRequest {
 fn interface_rows(ctx: &NodeView, router: &Router) -> Vec<MulticastInterface> {
     let rows = router.table().plan.links.iter().map(|(link, plan)| {
         let other = router.queriers().get(link).and_then(Querier::other_querier);
-        let protocol = match (link.1, plan.is_legacy) {
+        let protocol = match (link.1, plan.uses_older_version) {
             (Family::V4, true) => "IGMPv2",
             (Family::V4, false) => "IGMPv3",
             (Family::V6, true) => "MLDv1",
@@ -84,7 +84,7 @@ fn membership_rows(ctx: &NodeView, router: &Router) -> Vec<MulticastMembership> 
 }
 
 fn route_rows(ctx: &NodeView, router: &Router) -> Vec<MulticastRoute> {
-    let (table, (_, stale)) = (router.table(), router.pim_states());
+    let (table, (_, stale)) = (router.table(), router.fresh_and_stale_pim_state());
     let name = |giid: &Giid| ctx.interface_name(*giid);
     let service = |group| table.plan.service(group);
     let rows = table.routes.iter().map(|(channel, route)| MulticastRoute {

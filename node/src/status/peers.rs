@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use forwarding::{PathCounter, PathSnapshot, RECOVERY_BOUNDS};
+use forwarding::{PathCounter, PathSnapshot, RECOVERY_TIME_BUCKETS};
 use ops::ApiError;
 use proto::ops::{PathQuality, PeerPath, PeersReply, ShowPeersRequest, Stat};
 
@@ -48,7 +48,7 @@ pub(crate) fn answer_peers(ctx: &NodeView) -> PeersReply {
         let active_since = peers.active_since;
         let status = active_since.map_or("standby", |_| state.status.as_str());
         let seen_as = state
-            .observed_local
+            .local_seen_by_peer
             .filter(|it| (it.ip, it.port) != (plan.local, wire::svr::PORT));
         PeerPath {
             peer: plan.peer.to_string(),
@@ -57,7 +57,7 @@ pub(crate) fn answer_peers(ctx: &NodeView) -> PeersReply {
             status: status.to_owned(),
             status_ms: micros(now.saturating_since(state.status_since)) / 1_000,
             seen_as: seen_as.map(|it| it.to_string()),
-            vector: plan.vector.as_ref().map(ToString::to_string),
+            vector: plan.path_label.as_ref().map(ToString::to_string),
             quality: state.quality.map(|quality| PathQuality {
                 latency_us: micros(quality.latency),
                 jitter_us: micros(quality.jitter),
@@ -79,7 +79,7 @@ pub(crate) fn metadata_stats(ctx: &NodeView) -> Vec<Stat> {
 
 pub(crate) fn recovery_stats(ctx: &NodeView) -> Vec<Stat> {
     sum_by_peer(ctx, |path| {
-        let bounds = RECOVERY_BOUNDS.map(|bound| format!("{}-ms", bound.as_millis()));
+        let bounds = RECOVERY_TIME_BUCKETS.map(|bound| format!("{}-ms", bound.as_millis()));
         let classes = bounds.into_iter().chain(["longer".to_owned()]);
         let classes = classes.map(|class| format!("time-to-recover {class}"));
         let mut all = read_path_counters(&RECOVERY_METRICS, path);

@@ -74,7 +74,7 @@ fn platform_devices(ctx: &NodeView) -> BTreeMap<String, PlatformDevice> {
 
 fn processor_count_reason(ctx: &NodeView, cores: usize) -> String {
     let running = ctx.running_config.get();
-    let Ok((_, node)) = ctx.identity.locate(&running.valid) else {
+    let Ok((_, node)) = ctx.identity.find_router_and_node(&running.valid) else {
         return String::new();
     };
     worker_count_reason(node.session_processors, cores)

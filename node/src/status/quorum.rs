@@ -8,7 +8,7 @@ use raft::{Health, MemberKind, MemberStatus};
 use types::{Name, NodeId};
 
 use super::NodeView;
-use crate::quorum::{QuorumStatus, RAFT_PATH_NAME};
+use crate::quorum::{QuorumStatus, RAFT_CONNECTION_LABEL};
 
 /// The witness is considered unreachable after this long without a message.
 const WITNESS_UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
@@ -63,7 +63,7 @@ pub(crate) fn quorum_view(ctx: &NodeView) -> Option<QuorumView> {
     if cluster_generation.is_frozen || view.is_stalled() {
         reasons.push(recovery_advice(ctx, &view));
     }
-    if cluster_generation.candidates_full {
+    if cluster_generation.is_candidate_config_list_full {
         reasons.push(
             "there is no room for the configurations of a superseded cluster generation: drop candidates"
                 .to_owned(),
@@ -92,7 +92,7 @@ pub(crate) fn quorum_view(ctx: &NodeView) -> Option<QuorumView> {
 }
 
 /// The reason why Raft requests between this node and its peer are rejected, if they are.
-fn peer_rejection(ctx: &NodeView) -> Option<String> {
+fn peer_raft_rejection_reason(ctx: &NodeView) -> Option<String> {
     let peer = ctx.identity.peer()?;
     let status = ctx.cluster.control.status();
     status.member(peer.id)?.rejection_reason.clone()
@@ -142,19 +142,27 @@ fn recovery_advice(ctx: &NodeView, view: &QuorumStatus) -> String {
     let peer = ctx.identity.peer();
     let peer = peer.map_or_else(|| Name::from("the other node"), |peer| peer.name);
     let control = &ctx.cluster.control;
-    if control.cluster_generation().lost_voter.is_some() {
+    if control
+        .cluster_generation()
+        .voter_with_empty_store
+        .is_some()
+    {
         return format!(
             "node {peer} has returned with an empty store, and this node has restarted since their last common \
              commit: unless this node was restored from an older disk, run 'tandem request cluster force-quorum \
              --force' here, and node {peer} joins as a new member"
         );
     }
-    let received: Vec<_> = view.peer_seen_on.iter().map(Name::as_str).collect();
-    if received.contains(&RAFT_PATH_NAME) {
+    let received: Vec<_> = view
+        .links_with_peer_contact
+        .iter()
+        .map(Name::as_str)
+        .collect();
+    if received.contains(&RAFT_CONNECTION_LABEL) {
         // Raft messages arrive, so the links are not the cause.
         return log_conflict_advice(&peer, control.status().has_log_conflict);
     }
-    if let Some(rejection) = peer_rejection(ctx).filter(|_| !received.is_empty()) {
+    if let Some(rejection) = peer_raft_rejection_reason(ctx).filter(|_| !received.is_empty()) {
         return format!(
             "node {peer} is reachable, but Raft requests between the nodes are rejected: {rejection}"
         );

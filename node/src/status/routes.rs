@@ -113,7 +113,7 @@ impl RouteTables {
                 path: self.forwarding_path(route.prefix, route.path),
                 ..route
             };
-            self.route_rows(route.prefix, route.path, self.freshness(route))
+            self.route_rows(route.prefix, route.path, self.staleness_label(route))
         };
         let (routes, address) = match filter {
             FibFilter::First(limit) => {
@@ -129,7 +129,7 @@ impl RouteTables {
         FibReply {
             routes,
             total: counts.iter().sum(),
-            learnt_checksum: format!("{:016x}", self.snapshot.learnt.checksum()),
+            learnt_checksum: format!("{:016x}", self.snapshot.learned_routes.checksum()),
             address,
             ..FibReply::default()
         }
@@ -143,9 +143,10 @@ impl RouteTables {
         let wanted = sources.iter().filter(|(origin, _)| is_wanted(*origin));
         let total = wanted.map(|(_, source)| source.routes).sum();
         let stack = self.snapshot.stack.iter();
-        let learnt = stack.flat_map(|_| self.snapshot.learnt.iter());
-        let learnt = learnt
-            .filter(|route| is_wanted(route.path.origin()) && self.freshness(*route) == "fresh");
+        let learnt = stack.flat_map(|_| self.snapshot.learned_routes.iter());
+        let learnt = learnt.filter(|route| {
+            is_wanted(route.path.origin()) && self.staleness_label(*route) == "fresh"
+        });
         let learnt = learnt
             .take(filter.limit)
             .map(|it| (it.prefix, Path::clone(it.path), None));
@@ -179,7 +180,7 @@ impl RouteTables {
         Origin::ALL.map(|origin| (origin, self.origin_summary(origin, &configured).routes))
     }
 
-    fn freshness(&self, route: fib::Route<'_>) -> &'static str {
+    fn staleness_label(&self, route: fib::Route<'_>) -> &'static str {
         match (route.path.since_unix_s(), &self.snapshot.stack) {
             (Some(_), None) => "copy",
             (Some(_), Some(stack)) if stack.stale_routes.get(route.prefix).is_some() => "stale",
@@ -250,7 +251,7 @@ impl RouteTables {
             .map(|it| (it.prefix, Path::clone(it.path), None))
             .collect();
         let dependent = view.dependent_routes.iter().copied().map(StaticRoute::from);
-        for route in intent.fixed_routes.iter().cloned().chain(dependent) {
+        for route in intent.unconditional_routes.iter().cloned().chain(dependent) {
             let unresolved = intent.configured_routes.unresolved.iter();
             let mut unresolved = unresolved.chain(&view.unresolved_routes);
             let failure = unresolved.find(|it| it.route == route);

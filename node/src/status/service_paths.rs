@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use config::valid::{Delivery, Router};
+use config::valid::{ForwardingMethod, Router};
 use ops::ApiError;
 use proto::ops::{PathProbe, ServicePath, ServicePathsReply, ShowServicePathsRequest};
 use types::{Giid, Name};
@@ -22,9 +22,11 @@ impl Query for ShowServicePathsRequest {
         let router = valid.router(&ctx.identity.router);
         for route in router.iter().flat_map(|it| &it.service_routes) {
             let delivery = match route.delivery {
-                Delivery::LearnedRoutes if route.options.nat_target.is_none() => "learned-routes",
-                Delivery::Peers(_) => "peer",
-                Delivery::LearnedRoutes | Delivery::NextHops(_) => continue,
+                ForwardingMethod::LearnedRoutes if route.options.nat_target.is_none() => {
+                    "learned-routes"
+                }
+                ForwardingMethod::Peers(_) => "peer",
+                ForwardingMethod::LearnedRoutes | ForwardingMethod::NextHops(_) => continue,
             };
             paths.push(ServicePath {
                 service: route.service.to_string(),

@@ -69,13 +69,16 @@ pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {
         ("bandwidth-tcp", Some(received.tcp + transmitted.tcp)),
         ("bandwidth-udp", Some(received.udp + transmitted.udp)),
         ("fabric-packets-crossed", count_value(counts.sent_to_peer)),
-        ("fabric-sessions-taken", count_value(counts.moved_in)),
+        (
+            "fabric-sessions-taken",
+            count_value(counts.sessions_transferred_in),
+        ),
         ("modify-queue-depth", count_value(revalidating)),
         ("packets", Some(all.packets_per_s)),
         ("session-arrival-rate", Some(arrivals)),
         ("session-count", count_value(counts.sessions)),
         ("session-departure-rate", Some(all.ended_per_s)),
-        ("session-modified", count_value(counts.modified)),
+        ("session-modified", count_value(counts.sessions_modified)),
         ("session-processor-utilization", Some(utilization)),
         ("source-nat-port-count", count_value(nat_ports.into())),
     ];

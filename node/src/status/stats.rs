@@ -154,7 +154,7 @@ fn session_sync_stats(ctx: &NodeView) -> Vec<Stat> {
     let state = &ctx.cluster.state;
     let percent = |(some, all): (u64, u64)| 100.0 * count_to_f64(some) / count_to_f64(all.max(1));
     let progress = state.snapshot_progress().map_or(100.0, percent);
-    let installed = ctx.data_plane.status().counters().installed;
+    let installed = ctx.data_plane.status().counters().changes_installed;
     let values = [
         ("bulk-progress", Some(progress)),
         ("bytes", count_value(state.stats().proposed_bytes)),
@@ -221,8 +221,11 @@ fn websocket_stats(now: &recovery::HubStats) -> Vec<Stat> {
         ("conflated", count_value(conflated)),
         ("connections", size_value(now.connections)),
         ("messages", count_value(counters.messages)),
-        ("recoveries here", count_value(counters.recovered_here)),
-        ("recoveries moved", count_value(counters.recovered_moved)),
+        ("recoveries here", count_value(counters.local_recoveries)),
+        (
+            "recoveries moved",
+            count_value(counters.recoveries_from_peer),
+        ),
         (
             "recoveries refused",
             count_value(counters.failed_recoveries),
@@ -230,7 +233,10 @@ fn websocket_stats(now: &recovery::HubStats) -> Vec<Stat> {
         ("sessions attached", size_value(now.attached_sessions)),
         ("sessions copies", size_value(now.replicas)),
         ("sessions detached", size_value(now.detached_sessions)),
-        ("sessions unreplicated", size_value(now.unreplicated)),
+        (
+            "sessions unreplicated",
+            size_value(now.unreplicated_sessions),
+        ),
         ("slow-disconnects", count_value(counters.slow_disconnects)),
         ("subscriptions", size_value(now.subscriptions)),
     ];

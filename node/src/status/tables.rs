@@ -29,7 +29,7 @@ pub(crate) fn table_usage(ctx: &NodeView) -> Vec<TableUsage> {
         table("sessions", sessions, max_sessions),
         table("neighbors", neighbors, forwarding::MAX_NEIGHBORS as u64),
     ];
-    for (address, used) in ctx.data_plane.nat_ports().in_use() {
+    for (address, used) in ctx.data_plane.nat_ports().ports_in_use() {
         let name = format!("source-nat/{address}");
         tables.push(table(&name, used.into(), forwarding::NAT_PORTS_PER_ADDRESS));
     }

@@ -110,9 +110,9 @@ fn sum_queue_stats(all: impl Iterator<Item = QueueStats>) -> QueueStats {
         let (work, more) = (&mut sum.totals, tasks.totals);
         work.queued += more.queued.saturating_sub(more.handed_over);
         work.errors += more.errors;
-        work.refused += more.refused;
+        work.queue_full_drops += more.queue_full_drops;
         work.timeouts += more.timeouts;
-        work.resumed += more.resumed;
+        work.resumed_after_resolution += more.resumed_after_resolution;
         work.plans_applied = work.plans_applied.max(more.plans_applied);
     }
     if sum.frames_per_s > 0.0 {
@@ -129,7 +129,7 @@ fn service_area_counters(all: QueueStats) -> Vec<Stat> {
     let values = [
         (
             "per-traffic-class buffer-capacity-exceeded-packets",
-            work.refused,
+            work.queue_full_drops,
         ),
         ("per-traffic-class dequeue-aqm-drop-packets", 0),
         (
@@ -137,12 +137,15 @@ fn service_area_counters(all: QueueStats) -> Vec<Stat> {
             work.timeouts,
         ),
         ("per-traffic-class dequeue-success-packets", done),
-        ("per-traffic-class schedule-failure-packets", work.refused),
+        (
+            "per-traffic-class schedule-failure-packets",
+            work.queue_full_drops,
+        ),
         ("per-traffic-class schedule-success-packets", work.queued),
-        ("schedule-failure", work.refused),
+        ("schedule-failure", work.queue_full_drops),
         ("schedule-success", work.queued),
         ("scheduler-reset", work.plans_applied),
-        ("sent-retry", work.resumed),
+        ("sent-retry", work.resumed_after_resolution),
         ("sent-success", done),
         ("sent-timeout", work.timeouts),
     ];
@@ -162,9 +165,9 @@ mod tests {
         let totals = |queued, handed_over| WorkerTotals {
             queued,
             handed_over,
-            refused: 7,
+            queue_full_drops: 7,
             timeouts: 3,
-            resumed: 2,
+            resumed_after_resolution: 2,
             plans_applied: 4,
             ..WorkerTotals::default()
         };

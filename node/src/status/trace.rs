@@ -56,7 +56,7 @@ pub(crate) async fn trace_flow(
         destination: key.dst.to_string(),
         ingress: ingress.to_string(),
         tenant: trace.tenant.as_ref().map(Name::to_string),
-        tenant_origin: Some(tenant_origin(&trace)),
+        tenant_origin: Some(tenant_selection_text(&trace)),
         service: trace.service.as_ref().map(Name::to_string),
         rule: trace.rule.as_ref().map(Name::to_string),
         route: trace.route.as_ref().and_then(route_text),
@@ -75,7 +75,7 @@ fn text_or_empty(value: Option<impl ToString>) -> String {
     value.map(|it| it.to_string()).unwrap_or_default()
 }
 
-fn tenant_origin(trace: &Trace) -> String {
+fn tenant_selection_text(trace: &Trace) -> String {
     match trace.tenant {
         Some(_) if trace.is_interface_tenant => {
             let ingress = text_or_empty(trace.ingress.as_ref());

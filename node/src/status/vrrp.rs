@@ -41,7 +41,7 @@ fn virtual_router_row(ctx: &NodeView, configured: u8, member: &MemberStatus) -> 
         priority_effective: u32::from(member.priority),
         interval_ms: u32::try_from(millis(member.interval.duration())).unwrap_or(u32::MAX),
         active_router: member.active_router.map(|address| address.to_string()),
-        transitions: member.became_active,
+        transitions: member.became_active_count,
         last_change_unix_ms: member.last_change.map(|at| ctx.unix_ms(at)),
         adverts_sent: member.adverts_sent,
         adverts_received: member.adverts_received,

@@ -31,8 +31,8 @@ pub(crate) fn all_measures(ctx: &Telemetry) -> Vec<Measurement> {
         routing_measures(&ctx.view),
         service_measures(&ctx.view),
         ctx.host_metrics.cloned(),
-        ctx.view.exporter.own_metrics(),
-        ctx.accumulator.measures(),
+        ctx.view.exporter.exporter_metrics(),
+        ctx.accumulator.measurements(),
     ]
     .into_iter()
     .flatten()

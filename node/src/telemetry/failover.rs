@@ -10,7 +10,7 @@ use types::{Epoch, Instant, Name};
 
 use super::Telemetry;
 use super::failover_trace::FailoverTrace;
-use super::moved_sessions::ADOPTION_WINDOW;
+use super::moved_sessions::TAKEOVER_ATTRIBUTION_WINDOW;
 use crate::roles::history::session_loss::MEASUREMENT_PERIOD;
 
 /// How long the export of a failover's root span waits for the count of lost sessions, which is recorded after the
@@ -62,7 +62,7 @@ impl ExportState {
                     trace.export_phases(phases);
                 }
                 let is_whole = is_last
-                    || trace.impact().is_some()
+                    || trace.failover_impact().is_some()
                     || now - seen.first_seen >= LOSS_COUNT_TIMEOUT;
                 if is_whole && !std::mem::replace(&mut seen.is_root_exported, true) {
                     trace.export_root(phases);
@@ -73,8 +73,10 @@ impl ExportState {
                     trace.export_convergence(protocol);
                     seen.exported_protocols += 1;
                 }
-                if !seen.is_adoption_exported && now - seen.first_seen < 2 * ADOPTION_WINDOW {
-                    seen.is_adoption_exported = trace.export_adopted_sessions(is_last).is_some();
+                if !seen.is_adoption_exported
+                    && now - seen.first_seen < 2 * TAKEOVER_ATTRIBUTION_WINDOW
+                {
+                    seen.is_adoption_exported = trace.export_recovered_clients(is_last).is_some();
                 }
             } else if !seen.is_exported
                 && takeover.node != ctx.view.identity.id

@@ -21,10 +21,10 @@ const FAILOVER_PHASES: [&str; 6] = ["detect", "decide", "dataplane", "vip", "for
 
 /// Updates the failover metrics, and records which measurements of each takeover they already include.
 #[derive(Debug)]
-pub(super) struct FailoverCounter(BTreeMap<(Name, Epoch), CountedParts>);
+pub(super) struct FailoverCounter(BTreeMap<(Name, Epoch), CountedFailoverParts>);
 
 #[derive(Clone, Copy, Debug, Default)]
-struct CountedParts {
+struct CountedFailoverParts {
     phases_counted: bool,
     losses_counted: bool,
 }
@@ -63,7 +63,7 @@ impl FailoverCounter {
                     let outage = takeover.outage().unwrap_or_default();
                     let labels = [(CAUSE_KEY, reason.as_str())];
                     metrics.record_duration(&OUTAGE_DURATION, &labels, outage);
-                    CountedParts::default()
+                    CountedFailoverParts::default()
                 });
                 let changes = state.role_changes().iter();
                 let mut records = changes.filter(|it| (&it.group, it.epoch) == (&key.0, key.1));

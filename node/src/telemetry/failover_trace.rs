@@ -79,7 +79,7 @@ impl FailoverTrace<'_> {
     pub(super) fn export_root(&self, phases: TakeoverPhases) {
         let (taken, site) = (self.takeover, &self.ctx.view.identity);
         let time = takeover_time_range(taken, phases);
-        let lost = self.impact().map(|it| it.lost_sessions);
+        let lost = self.failover_impact().map(|it| it.lost_sessions);
         let lost = lost.map(|it| it.not_replicated + it.table_full + it.port_collision);
         let from = self.previous_takeover.map(|it| site.name(it.node));
         let root = Span::root(self.trace_id(taken), "ha.failover", time)
@@ -102,7 +102,7 @@ impl FailoverTrace<'_> {
         Some(failover.outage()?.as_secs_f64())
     }
 
-    pub(super) fn impact(&self) -> Option<&FailoverImpact> {
+    pub(super) fn failover_impact(&self) -> Option<&FailoverImpact> {
         let impacts = self.state.failover_impacts();
         impacts.for_takeover(&self.takeover.group, self.takeover.epoch)
     }
@@ -115,7 +115,7 @@ impl FailoverTrace<'_> {
 
     /// Exports the span of WebSocket sessions recovered on this node after the takeover; `None` if there is nothing to
     /// export yet.
-    pub(super) fn export_adopted_sessions(&self, is_last: bool) -> Option<()> {
+    pub(super) fn export_recovered_clients(&self, is_last: bool) -> Option<()> {
         let (ctx, started) = (self.ctx, self.takeover.at_unix_ms);
         let now_ms = ctx.view.clock.unix_millis();
         let moved = &ctx.moved_sessions;
@@ -193,7 +193,7 @@ pub(super) fn role_change_reason(ctx: &Telemetry, change: &RoleChange) -> Option
     let epoch = change.epoch;
     match change.takeover {
         Some(_) => timelines.failovers().find(|it| it.epoch == epoch)?.reason,
-        None => timelines.departures().find(|it| it.epoch == epoch)?.reason,
+        None => timelines.role_exits().find(|it| it.epoch == epoch)?.reason,
     }
 }
 

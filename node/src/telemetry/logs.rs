@@ -9,7 +9,7 @@ use types::Instant;
 use types::alarm::Severity;
 
 use super::{JournalReader, Telemetry, unix_nanos};
-use crate::records::{AUDIT_LOGIN, AUDIT_RECOVER_SESSION, PEER_PATH_PREFIX};
+use crate::records::{AUDIT_LOGIN, AUDIT_RECOVER_SESSION, PEER_PATH_EVENT_PREFIX};
 use crate::status::alarms::answer_alarms;
 
 pub(super) const PROCESS_EXITED_EVENT: &str = "tandem.process.exited";
@@ -90,7 +90,7 @@ fn event_log_record(ctx: &Telemetry, event: &alarms::Event) -> EventRecord {
         (Topic::Alarm, _) => ("tandem.alarm.acknowledged", Severity::Info),
         (Topic::Audit, _) if is_of(AUDIT_LOGIN) => ("tandem.user.login", event.severity),
         (Topic::Audit, _) if is_of(AUDIT_RECOVER_SESSION) => ("tandem.ws.recovery", event.severity),
-        (Topic::Routing, _) if is_of(PEER_PATH_PREFIX) => {
+        (Topic::Routing, _) if is_of(PEER_PATH_EVENT_PREFIX) => {
             ("tandem.peer_path.state", event.severity)
         }
         (Topic::Audit, _) => ("tandem.audit", event.severity),

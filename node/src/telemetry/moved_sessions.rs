@@ -11,9 +11,9 @@ use crate::process::format::millis;
 
 /// The migration of WebSocket sessions from the peer counts as complete after this long without another one.
 const QUIET_PERIOD: Duration =
-    recovery::Hub::MAX_REDIRECT_GAP.saturating_add(Duration::from_secs(1));
+    recovery::Hub::MAX_REDIRECT_INTERVAL.saturating_add(Duration::from_secs(1));
 /// WebSocket sessions that move from the peer within this time after a takeover are attributed to that takeover.
-pub(super) const ADOPTION_WINDOW: Duration = Duration::from_mins(1);
+pub(super) const TAKEOVER_ATTRIBUTION_WINDOW: Duration = Duration::from_mins(1);
 /// The maximum number of stored timestamps of WebSocket sessions that moved from the peer.
 const MAX_RECORDED_MOVES: usize = 20_000;
 
@@ -39,7 +39,7 @@ impl MovedSessions {
         is_last: bool,
     ) -> Option<(u64, u64)> {
         let all = self.0.lock();
-        let span = taken_ms..taken_ms.saturating_add(millis(ADOPTION_WINDOW));
+        let span = taken_ms..taken_ms.saturating_add(millis(TAKEOVER_ATTRIBUTION_WINDOW));
         let moves = all.iter().filter(|it| span.contains(it));
         let (count, last) = (1..).zip(moves).last()?;
         (is_last || now_ms.saturating_sub(*last) >= millis(QUIET_PERIOD)).then_some((count, *last))

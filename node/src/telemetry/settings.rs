@@ -38,7 +38,7 @@ pub(super) fn collectors(view: &NodeView) -> Collectors {
 
 /// The interval between OTLP metric exports; `None` if metrics are not exported.
 pub(super) fn metrics_interval(view: &NodeView) -> Option<Duration> {
-    view.exporter.exports(Signal::Metrics).then(|| {
+    view.exporter.has_collector_for(Signal::Metrics).then(|| {
         configured_collector(view)
             .and_then(|it| it.interval)
             .or(OTEL_ENVIRONMENT.metric_interval)

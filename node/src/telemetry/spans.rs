@@ -47,22 +47,22 @@ pub(crate) fn validate_span() -> tracing::Span {
     tracing::info_span!(target: SPAN_TARGET, "config.validate")
 }
 
-/// The span of the current commit's Raft proposals. Its context gives each node the parent span for [`trace_apply`].
+/// The span of the current commit's Raft proposals. Its context gives each node the parent span for [`trace_config_apply`].
 pub(crate) fn replicate_span() -> tracing::Span {
     let mut context = TraceContext::current().unwrap_or_default();
-    context.commit.clone_from(&context.parent);
+    context.commit_traceparent.clone_from(&context.parent);
     context.create_child_span(|| tracing::info_span!(target: SPAN_TARGET, "config.replicate"))
 }
 
 /// Exports a `config.apply` span from the proposal of the configuration `record` until now, when this node has applied
 /// it.
-pub(super) fn trace_apply(view: &NodeView, record: &ConfigRecord) {
+pub(super) fn trace_config_apply(view: &NodeView, record: &ConfigRecord) {
     // A node of an older release sends no context, and derives the same ID.
     let fallback = TraceId::derive(&["commit", view.cluster.id(), &record.revision.0.to_string()]);
     let time = record.at_unix_ms.saturating_mul(1_000_000)..unix_nanos(view);
     let mut span = Span::child(fallback, &view.identity.node, "config.apply", time);
     if let Some(context) = view.cluster.control.commit_trace(record) {
-        span.set_traceparent(&context.commit);
+        span.set_traceparent(&context.commit_traceparent);
     }
     view.exporter
         .export_spans(vec![span], ExportPriority::OneOff);
@@ -99,7 +99,7 @@ pub(crate) fn record_call_duration(ctx: &Telemetry, call: CompletedCall<'_>) {
 
 /// Records the metrics of a WebSocket recovery attempt. Exports a span for every attempt that moves a session from the
 /// peer, and for one in ten others.
-pub(crate) fn trace_recovery(ctx: &Telemetry, attempt: &RecoveryAttempt) {
+pub(crate) fn trace_websocket_recovery(ctx: &Telemetry, attempt: &RecoveryAttempt) {
     let outcome = collect::recovery_outcome(attempt);
     let (metrics, labels) = (&ctx.accumulator, [("outcome", outcome.as_str())]);
     metrics.add(&WS_RECOVERIES, &labels, 1.0);
@@ -107,13 +107,13 @@ pub(crate) fn trace_recovery(ctx: &Telemetry, attempt: &RecoveryAttempt) {
     if let Ok(replayed) = attempt.outcome {
         metrics.add(&WS_REPLAYED_MESSAGES, &[], count_to_f64(replayed));
     }
-    if attempt.has_moved && attempt.outcome.is_ok() {
+    if attempt.moved_from_peer && attempt.outcome.is_ok() {
         ctx.moved_sessions.record_move(ctx.view.clock.unix_millis());
     }
     let mut span = server_span(&ctx.view, "ws.recover", attempt.duration)
-        .with_attribute("tandem.ws.moved", attempt.has_moved);
+        .with_attribute("tandem.ws.moved", attempt.moved_from_peer);
     span.is_error = attempt.outcome.is_err();
-    if attempt.has_moved || span.is_sampled() {
+    if attempt.moved_from_peer || span.is_sampled() {
         let span = match attempt.outcome {
             Ok(replayed) => span.with_attribute("tandem.ws.replayed", replayed),
             Err(code) => span.with_attribute("error.type", code),

@@ -25,7 +25,7 @@ use crate::process::link_events::LinkWatcher;
 use crate::process::threads::{ThreadMonitor, ThreadStats};
 use crate::quorum::{self, QuorumMonitor};
 use crate::redundancy::drill::DrillRunner;
-use crate::redundancy::link_checks::{LinkCheckCache, LinkCheckFeeder};
+use crate::redundancy::link_checks::{LinkCheckCache, LinkCheckPlanner};
 use crate::redundancy::placement::PlacementTask;
 use crate::redundancy::tracking::ConditionTracker;
 use crate::redundancy::{drill, placement};
@@ -121,7 +121,7 @@ fn start_api(
         routing_requests,
         role_change_lock: Arc::default(),
         authenticators: Default::default(),
-        capture: crate::api::CaptureSlot::default(),
+        capture: crate::api::CurrentCapture::default(),
         pair_key: parts.pair_key.clone(),
     }
 }
@@ -328,9 +328,9 @@ fn start_link_checks(
     running: watch::Receiver<RunningConfig>,
     subsystem: &mut Subsystem,
 ) {
-    let checks = LinkCheckFeeder {
+    let checks = LinkCheckPlanner {
         inputs: role_and_raft_inputs(parts).with(running.clone()),
-        known: LinkCheckCache::default(),
+        cache: LinkCheckCache::default(),
         site: parts.identity.clone(),
         clock: parts.clock,
         roles: parts.roles.clone(),

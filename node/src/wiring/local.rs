@@ -4,7 +4,7 @@ use anyhow::Context;
 use config::valid::{Node, SessionProcessors};
 use runtime::mailbox::mailbox;
 use runtime::{Clock, Mailbox, MailboxSender, Subsystem};
-use types::{Epoch, GroupFences, GroupId};
+use types::{Epoch, GroupEpochGates, GroupId};
 use vrrp::GroupPlan;
 
 use crate::redundancy::takeover;
@@ -13,7 +13,7 @@ use crate::roles::switchover::GroupRole;
 
 pub(super) fn start_data_plane(
     (plan, unresolved): (forwarding::Plan, Vec<routing::UnresolvedRoute>),
-    gates: &GroupFences,
+    gates: &GroupEpochGates,
     clock: Clock,
     events: MailboxSender<forwarding::Event>,
     subsystem: &mut Subsystem,
@@ -42,7 +42,7 @@ pub(super) fn warn_about_cores(node: &Node, cores: usize) {
 pub(super) fn start_redundancy(
     plans: impl Iterator<Item = GroupPlan>,
     alone: Epoch,
-    gates: GroupFences,
+    gates: GroupEpochGates,
     data_plane: &forwarding::Handle,
     clock: Clock,
     subsystem: &mut Subsystem,

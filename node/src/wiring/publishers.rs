@@ -49,7 +49,7 @@ pub(super) fn start(
         site: parts.identity.clone(),
         cluster: parts.cluster.clone(),
         data_plane: parts.data_plane.clone(),
-        shortages: claimed,
+        addresses_low_on_ports: claimed,
         provisional_blocks: std::collections::BTreeMap::new(),
         retry_at: None,
     };

@@ -1,6 +1,6 @@
 //! Alarm shelving: selects the alarms that need no operator action.
 
-use config::valid::{MatchType, Router, Shelf};
+use config::valid::{AlarmShelf, MatchType, Router};
 use regex_lite::Regex;
 
 use crate::catalog::AlarmDefinition;
@@ -11,13 +11,13 @@ use crate::journal::AlarmKey;
 pub struct AlarmShelves<'a> {
     router: &'a Router,
     /// Each shelf with its compiled patterns for node name, router name and message.
-    shelves: Vec<(&'a Shelf, [Option<Regex>; 3])>,
+    shelves: Vec<(&'a AlarmShelf, [Option<Regex>; 3])>,
 }
 
 impl<'a> AlarmShelves<'a> {
     /// Compiles the authority's `shelves` for `router`.
-    pub fn new(shelves: &'a [Shelf], router: &'a Router) -> Self {
-        let patterns = |shelf: &Shelf| {
+    pub fn new(shelves: &'a [AlarmShelf], router: &'a Router) -> Self {
+        let patterns = |shelf: &AlarmShelf| {
             [&shelf.node_pattern, &shelf.router_pattern, &shelf.message]
                 .map(|it| Regex::new(it.as_ref()?).ok())
         };
@@ -32,7 +32,7 @@ impl<'a> AlarmShelves<'a> {
         }
         let definition = AlarmDefinition::for_kind(&key.kind);
         let (node_name, router_name) = (key.node.as_deref(), self.router.name.as_str());
-        let matches = |(shelf, [node, router, text]): &&(&Shelf, [Option<Regex>; 3])| {
+        let matches = |(shelf, [node, router, text]): &&(&AlarmShelf, [Option<Regex>; 3])| {
             let criteria = [
                 shelf.category.map(|it| it == definition.category),
                 shelf.severity.map(|it| it == definition.severity),

@@ -42,7 +42,7 @@ pub struct Event {
     /// The action (`add`, `acknowledge` or `clear`) and key of the alarm, if this is an alarm event.
     pub alarm: Option<(&'static str, AlarmKey)>,
     /// The node that raised the alarm and the alarm's number, if this is an alarm event.
-    pub alarm_origin: Option<(String, u64)>,
+    pub alarm_node_and_number: Option<(String, u64)>,
     /// The event's severity.
     pub severity: Severity,
     /// The operator who caused the event, if any.
@@ -62,7 +62,7 @@ impl Event {
             unix_ms: entry.unix_ms,
             topic,
             alarm: None,
-            alarm_origin: None,
+            alarm_node_and_number: None,
             severity,
             operator: None,
             message: message.to_owned(),
@@ -83,12 +83,12 @@ pub struct JournalView {
 impl JournalView {
     /// Builds the view by replaying `journal`.
     pub fn replay(journal: &Journal) -> Self {
-        Self::replay_sharing(journal, &Self::default())
+        Self::replay_reusing_events(journal, &Self::default())
     }
 
     /// Builds the view by replaying `journal`, and shares the events that `previous` has too. Readers keep older views,
     /// which then cost only a pointer per event.
-    pub fn replay_sharing(journal: &Journal, previous: &Self) -> Self {
+    pub fn replay_reusing_events(journal: &Journal, previous: &Self) -> Self {
         let mut view = Self::default();
         let mut known = previous.events.iter().peekable();
         for entry in journal.entries() {
@@ -108,7 +108,7 @@ impl JournalView {
             |topic, severity, message: &str| Event::from_entry(entry, topic, severity, message);
         let severity = |key: &AlarmKey| AlarmDefinition::for_kind(&key.kind).severity;
         let of_alarm = |change, key: &AlarmKey, alarm: &Alarm, message: &str| Event {
-            alarm_origin: Some((alarm.raised_by.clone(), alarm.number)),
+            alarm_node_and_number: Some((alarm.raised_by.clone(), alarm.number)),
             alarm: Some((change, key.clone())),
             ..event(Topic::Alarm, severity(key), message)
         };
@@ -179,7 +179,7 @@ mod tests {
         }
         let old = JournalView::replay(&journal);
         write(&mut journal);
-        let new = JournalView::replay_sharing(&journal, &old);
+        let new = JournalView::replay_reusing_events(&journal, &old);
         assert_eq!(new, JournalView::replay(&journal));
         let copies = new.events.iter().filter(|it| Arc::strong_count(it) == 1);
         assert_eq!(copies.count(), 1);

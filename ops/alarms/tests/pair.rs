@@ -107,8 +107,11 @@ fn shelf_matches_alarms_by_all_or_any_of_its_criteria() {
             node: Some("b".into()),
             ..test_alarm_key()
         };
-        AlarmShelves::new(&valid.authority().shelves, valid.routers().first().unwrap())
-            .shelving_reason(&key, "ha0 is down")
+        AlarmShelves::new(
+            &valid.authority().alarm_shelves,
+            valid.routers().first().unwrap(),
+        )
+        .shelving_reason(&key, "ha0 is down")
     };
     let taken = Some("shelf s".to_owned());
     assert_eq!(

@@ -16,7 +16,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use metrics::{Frame, Point, SeriesId, cell_bytes};
+use metrics::{Frame, Point, SeriesId, cell_size_bytes};
 use types::retention::{MAX_SERIES, Tier};
 
 use tiles::TiledLayout;
@@ -134,7 +134,7 @@ impl Segment {
     }
 
     /// Runs one step of converting a complete file to the tiled format. Returns whether there was work to do.
-    pub(crate) fn convert_step(&mut self) -> bool {
+    pub(crate) fn step_tile_conversion(&mut self) -> bool {
         let (None, ConversionState::NextSeries(first)) = (self.tiled_layout, self.conversion)
         else {
             return false;
@@ -201,7 +201,7 @@ impl Segment {
         let tiled = self
             .tiled_layout
             .map(|tiles| tiles.read_series(&file, column).unwrap_or_default());
-        let size = cell_bytes(self.tier);
+        let size = cell_size_bytes(self.tier);
         let mut read = vec![0; size];
         let point = |(index, time): (usize, &Range<u64>)| {
             let cell = if let Some(cells) = &tiled {
@@ -225,7 +225,7 @@ impl Segment {
             start: time.start,
             step: u32::try_from(time.end - time.start).map_err(io::Error::other)?,
             ids: Arc::clone(&self.ids),
-            cells: vec![0; self.ids.len() * cell_bytes(self.tier)],
+            cells: vec![0; self.ids.len() * cell_size_bytes(self.tier)],
         };
         let mut written = [0; FRAME_HEADER_LEN];
         file.read_exact_at(&mut written, self.header_offset(index))?;
@@ -257,7 +257,7 @@ impl Segment {
     fn frame_offset(&self, index: usize) -> u64 {
         let width = self.ids.len();
         to_u64(8 + 8 * width)
-            + to_u64(index) * to_u64(FRAME_HEADER_LEN + width * cell_bytes(self.tier))
+            + to_u64(index) * to_u64(FRAME_HEADER_LEN + width * cell_size_bytes(self.tier))
     }
 }
 

@@ -71,7 +71,7 @@ impl HistoryStore {
     }
 
     /// Stores `sample`, whose series must be among `series`, and rolls up the coarser frames that it completes.
-    /// `tier_of` gives the coarsest tier of each series. Fails if the sample is older than the last one.
+    /// `retention_tier_of` gives the coarsest tier of each series. Fails if the sample is older than the last one.
     pub fn record<'a>(
         &mut self,
         sample: &Frame,
@@ -114,7 +114,7 @@ impl HistoryStore {
         long.convert_step();
         let mut has_deleted = false;
         for (tier, stored) in Tier::ALL.into_iter().zip(&mut self.tier_segments) {
-            has_deleted |= stored.delete_until(expired_until(tier, tiers, now));
+            has_deleted |= stored.delete_until(expiry_cutoff_unix_s(tier, tiers, now));
         }
         if has_deleted {
             let segments = self.tier_segments.iter().flat_map(|it| &it.segments);
@@ -155,10 +155,11 @@ impl HistoryStore {
 
     /// Describes what this replica holds, so that the source sends only newer frames.
     pub fn replica_position(&self, now: u64, tiers: &[Retention]) -> ReplicaPosition {
-        let after = |tier| expired_until(tier, tiers, now).max(self.segments_of(tier).end_time());
+        let after =
+            |tier| expiry_cutoff_unix_s(tier, tiers, now).max(self.segments_of(tier).end_time());
         ReplicaPosition {
             after: Tier::ALL.map(after),
-            names: self.series_id_sum(),
+            names: self.series_id_checksum(),
         }
     }
 
@@ -175,7 +176,7 @@ impl HistoryStore {
             bytes += size_of::<Frame>() + frame.cells.len() + size_of_val(&*frame.ids);
             batch.frames.push(frame);
         }
-        if wanted.names != self.series_id_sum() {
+        if wanted.names != self.series_id_checksum() {
             let ids: BTreeSet<_> = batch.frames.iter().flat_map(|it| it.ids.iter()).collect();
             let series = ids.into_iter().filter_map(|id| self.series_by_id.get(id));
             batch.series = series.cloned().collect();
@@ -228,7 +229,7 @@ impl HistoryStore {
         Ok(())
     }
 
-    fn series_id_sum(&self) -> u64 {
+    fn series_id_checksum(&self) -> u64 {
         let ids = self.series_by_id.keys();
         ids.fold(0, |sum, id| sum.wrapping_add(id.0))
     }
@@ -244,7 +245,7 @@ impl HistoryStore {
 }
 
 /// The time up to which the data of `tier` has expired; `u64::MAX` if the tier is not kept.
-fn expired_until(tier: Tier, tiers: &[Retention], now: u64) -> u64 {
+fn expiry_cutoff_unix_s(tier: Tier, tiers: &[Retention], now: u64) -> u64 {
     let kept = tiers.iter().find(|kept| kept.tier == tier);
     kept.map_or(u64::MAX, |it| now.saturating_sub(it.duration.as_secs()))
 }

@@ -100,7 +100,7 @@ impl TierSegments {
     /// Runs one step of converting the complete segments to the tiled format.
     pub(crate) fn convert_step(&mut self) {
         let mut complete = self.segments.iter_mut().rev().skip(1);
-        let _had_work = complete.any(Segment::convert_step);
+        let _had_work = complete.any(Segment::step_tile_conversion);
     }
 
     fn push(&mut self, mut segment: Segment) {

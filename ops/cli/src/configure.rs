@@ -34,13 +34,13 @@ pub async fn configure(command: &ConfigureCommand) -> Result<CommandResult, Fail
     let page = match command {
         ConfigureCommand::Commit(args) => return Box::pin(commit_file(args)).await,
         ConfigureCommand::Rollback { back, how } => {
-            let mut request = base_request(how);
+            let mut request = commit_request_from_options(how);
             request.rollback = Some(*back);
             let reply = send_commit(request, how).await?;
             let stale_hint = "Check `tandem show config history` for the new rollback number";
             let mut done = commit_output(&reply, "the rollback", how, stale_hint)?;
             if !options.json {
-                done.page.err += &node_only_warnings(&reply, &[]);
+                done.output.err += &additional_commit_warnings(&reply, &[]);
             }
             return Ok(done);
         }
@@ -92,7 +92,7 @@ pub(crate) async fn preview_access(
     mut request: PreviewConfigRequest,
     options: &RequestOptions,
 ) -> Result<Vec<String>, Failure> {
-    let to_store = |it| config::text_to_store(it, ClusterVersion::NEWEST);
+    let to_store = |it| config::text_for_cluster_version(it, ClusterVersion::NEWEST);
     request.text = request.text.map(to_store);
     let client = Client::from_options(options).await?;
     let reply = client.call(request).await?;
@@ -123,7 +123,7 @@ pub(crate) fn append_access_changes(
 }
 
 /// Formats the node's commit warnings that are not among the `known` ones from local validation, one per line.
-pub(crate) fn node_only_warnings(reply: &CommitConfigReply, known: &[Problem]) -> String {
+pub(crate) fn additional_commit_warnings(reply: &CommitConfigReply, known: &[Problem]) -> String {
     // Compare without source positions: the node's copy of the text has different line numbers.
     let text = |it| Problem { at: None, ..it }.to_string();
     let known: Vec<_> = known.iter().cloned().map(text).collect();
@@ -141,7 +141,7 @@ async fn commit_file(CommitArgs { file, how }: &CommitArgs) -> Result<CommandRes
     if valid.is_none() {
         return validation_failure_output(file, &problems, how.options.json);
     }
-    let mut request = base_request(how);
+    let mut request = commit_request_from_options(how);
     request.text = text;
     let reply = send_commit(request, how).await?;
     let stale_hint = format!(
@@ -155,18 +155,18 @@ async fn commit_file(CommitArgs { file, how }: &CommitArgs) -> Result<CommandRes
             let chosen = format!(
                 "No --base was given: using revision {base}, the latest known to node {node}.\n"
             );
-            done.page.out += &chosen;
+            done.output.out += &chosen;
         }
         if problems.warning_count() > 0 {
-            done.page.err = validate::text_report(file, true, &problems);
+            done.output.err = validate::text_report(file, true, &problems);
         }
-        done.page.err += &node_only_warnings(&reply, problems.listed());
+        done.output.err += &additional_commit_warnings(&reply, problems.listed());
     }
     Ok(done)
 }
 
 /// Builds a commit request from the options, without the configuration text or rollback target.
-pub(crate) fn base_request(how: &CommitOptions) -> CommitConfigRequest {
+pub(crate) fn commit_request_from_options(how: &CommitOptions) -> CommitConfigRequest {
     CommitConfigRequest {
         base: how.base,
         comment: how.comment.clone(),
@@ -181,7 +181,7 @@ pub(crate) async fn send_commit(
     mut request: CommitConfigRequest,
     how: &CommitOptions,
 ) -> Result<CommitConfigReply, Failure> {
-    request.text = config::text_to_store(request.text, ClusterVersion::NEWEST);
+    request.text = config::text_for_cluster_version(request.text, ClusterVersion::NEWEST);
     if request.text.len() > MAX_CONFIGURATION_BYTES {
         return Err(Failure::command(format!(
             "the configuration has {} bytes without indentation and comments, and the limit is {MAX_CONFIGURATION_BYTES}; nothing was sent",

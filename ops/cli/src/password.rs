@@ -8,7 +8,8 @@ use crate::failure::Failure;
 
 /// The minimum password length in the candidate configuration's password policy.
 pub(crate) fn minimum_length(candidate: &Candidate) -> usize {
-    let policy = Path::default().follow(&["authority", "password-policy"].map(str::to_owned));
+    let policy =
+        Path::default().resolve_words(&["authority", "password-policy"].map(str::to_owned));
     let configured = policy
         .ok()
         .and_then(|it| candidate.values(&it.path, &MIN_PASSWORD_LENGTH).pop());

@@ -210,7 +210,7 @@ impl Shell {
                 print_output(&format!("{}{shown}\n", self.prompt()).into())?;
             }
             let done = self.execute(&line).await;
-            print_output(&done.page)?;
+            print_output(&done.output)?;
             if done.exit != 0 || self.should_exit {
                 return Ok(done.exit);
             }

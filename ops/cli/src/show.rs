@@ -42,12 +42,12 @@ pub struct CommandResult {
     /// The process's exit status.
     pub exit: u8,
     /// The text for standard output and standard error.
-    pub page: CliOutput,
+    pub output: CliOutput,
 }
 
 impl From<CliOutput> for CommandResult {
-    fn from(page: CliOutput) -> Self {
-        Self { exit: 0, page }
+    fn from(output: CliOutput) -> Self {
+        Self { exit: 0, output }
     }
 }
 
@@ -58,7 +58,7 @@ impl CliOutput {
     }
 
     pub(crate) const fn with_exit(self, exit: u8) -> CommandResult {
-        CommandResult { exit, page: self }
+        CommandResult { exit, output: self }
     }
 
     /// Formats a complete `reply`, as JSON or as text with a heading.
@@ -90,7 +90,7 @@ pub(crate) fn print_result(
     json: bool,
 ) -> ExitCode {
     let done = done.map(Into::<CommandResult>::into);
-    let exit = done.and_then(|done| print_output(&done.page).map(|()| done.exit));
+    let exit = done.and_then(|done| print_output(&done.output).map(|()| done.exit));
     exit.map_or_else(|failure| failure.report(json), ExitCode::from)
 }
 
@@ -101,7 +101,7 @@ pub(crate) fn exit_status(done: Result<(), Failure>, json: bool) -> ExitCode {
 
 /// Runs the `show` query once and returns its output.
 pub async fn show(command: &ShowCommand) -> Result<CliOutput, Failure> {
-    show_with_status(command).await.map(|done| done.page)
+    show_with_status(command).await.map(|done| done.output)
 }
 
 /// Runs the `show` query once, and returns its output and exit status, which is `EXIT_PARTIAL` if the peer does not
@@ -124,23 +124,24 @@ pub(crate) async fn show_with_status(command: &ShowCommand) -> Result<CommandRes
     if node != Some(ALL_NODES) {
         return Ok(show_for_node(command, node).await?.into());
     }
-    let (mut page, mut exit) = (show_for_node(command, None).await?, 0);
+    let (mut output, mut exit) = (show_for_node(command, None).await?, 0);
     let client = Client::connect(&options.socket, None).await?;
     if let Some(peer) = client.call(ShowHaRequest {}).await?.peer {
         match show_for_node(command, Some(&peer.name)).await {
             Ok(other) => {
-                page.out
+                output
+                    .out
                     .extend([if options.json { "" } else { "\n" }, &other.out]);
-                page.err += &other.err;
+                output.err += &other.err;
             }
             Err(failure) => {
                 let error = format!("tandem: no reply from node {}: {failure}\n", peer.name);
-                page.err += &error;
+                output.err += &error;
                 exit = EXIT_PARTIAL;
             }
         }
     }
-    Ok(CommandResult { exit, page })
+    Ok(CommandResult { exit, output })
 }
 
 async fn show_for_node(command: &ShowCommand, node: Option<&str>) -> Result<CliOutput, Failure> {

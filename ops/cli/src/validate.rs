@@ -23,7 +23,7 @@ pub struct ValidationResult {
     /// Whether the file has no errors.
     pub valid: bool,
     /// The report to print.
-    pub page: CliOutput,
+    pub report: CliOutput,
 }
 
 /// Callback that checks the files that a node.toml names, other than the configuration. The node binary provides it.
@@ -41,7 +41,7 @@ pub fn run_validate(
 ) -> ExitCode {
     let done = validate(args, inspect, review).map(|verdict| CommandResult {
         exit: if verdict.valid { 0 } else { EXIT_FAILED },
-        page: verdict.page,
+        output: verdict.report,
     });
     print_result(done, args.json)
 }
@@ -82,7 +82,10 @@ pub fn validate(
         text_report(file, valid, &problems) + &access
     };
     let page = CliOutput::from(out);
-    Ok(ValidationResult { valid, page })
+    Ok(ValidationResult {
+        valid,
+        report: page,
+    })
 }
 
 fn check_node_toml(file: &Path, inspect: BootstrapCheck) -> Result<Problems, Failure> {
@@ -131,7 +134,7 @@ fn check_configuration(
             next_step: "use `tandem backup` to save a configuration with its secrets".to_owned(),
         });
     }
-    (problems.with(found), old.map(|_| access))
+    (problems.with_problems(found), old.map(|_| access))
 }
 
 /// Checks a node.toml against the configuration file that it names.

@@ -24,19 +24,19 @@ async fn commit_reports_its_revision_and_whether_the_node_applied_it() {
         .unwrap();
     assert_eq!(done.exit, 0);
     assert!(
-        done.page.out.ends_with(
+        done.output.out.ends_with(
             "Configuration 4 is committed, based on 3.\nNode b has applied it.\nTakes effect when node b \
              restarts: VRRP is another.\n"
         ),
         "{}",
-        done.page.out
+        done.output.out
     );
     let other = example_config().replace("vrid  10", "vrid  11");
     let done = commit_to_sample_node(&other, "--base 3").await.unwrap();
     assert!(
-        done.page.out.contains("Node b has not applied it yet"),
+        done.output.out.contains("Node b has not applied it yet"),
         "{}",
-        done.page.out
+        done.output.out
     );
 }
 
@@ -44,21 +44,24 @@ async fn commit_reports_its_revision_and_whether_the_node_applied_it() {
 async fn commit_without_base_uses_and_reports_the_latest_revision() {
     let done = commit_to_sample_node(&example_config(), "").await.unwrap();
     assert!(
-        done.page
+        done.output
             .out
             .ends_with("using revision 3, the latest known to node b.\n"),
         "{}",
-        done.page.out
+        done.output.out
     );
     let done = commit_to_sample_node(&example_config(), "--json")
         .await
         .unwrap();
-    let reply: Value = serde_json::from_str(&done.page.out).unwrap();
+    let reply: Value = serde_json::from_str(&done.output.out).unwrap();
     assert_eq!(
         (&reply["outcome"], &reply["revision"], &reply["base"]),
         (&"committed".into(), &4.into(), &3.into())
     );
-    assert_eq!((&reply["node"], done.page.err.as_str()), (&"b".into(), ""));
+    assert_eq!(
+        (&reply["node"], done.output.err.as_str()),
+        (&"b".into(), "")
+    );
 }
 
 #[tokio::test]
@@ -66,19 +69,23 @@ async fn commit_with_stale_base_lists_the_later_commits() {
     let done = commit_to_sample_node(&example_config(), "--base 1")
         .await
         .unwrap();
-    assert_eq!((done.exit, done.page.out.as_str()), (EXIT_STALE, ""));
+    assert_eq!((done.exit, done.output.out.as_str()), (EXIT_STALE, ""));
     for words in [
         "its base revision is 1, but the cluster is at 3",
         "commit with --base 3",
         "uid 1000",
         "Sat 2026-11-21",
     ] {
-        assert!(done.page.err.contains(words), "{words}: {}", done.page.err);
+        assert!(
+            done.output.err.contains(words),
+            "{words}: {}",
+            done.output.err
+        );
     }
     let done = commit_to_sample_node(&example_config(), "--base 1 --json")
         .await
         .unwrap();
-    let object: Value = serde_json::from_str(&done.page.out).unwrap();
+    let object: Value = serde_json::from_str(&done.output.out).unwrap();
     assert_eq!(object["error"]["exit"], EXIT_STALE);
     assert_eq!(
         (&object["outcome"], &object["revision"]),
@@ -90,17 +97,17 @@ async fn commit_with_stale_base_lists_the_later_commits() {
         .await
         .unwrap();
     assert!(
-        done.page.err.contains("1 earlier commits"),
+        done.output.err.contains("1 earlier commits"),
         "{}",
-        done.page.err
+        done.output.err
     );
     let done = commit_to_sample_node(&example_config(), "--base 7")
         .await
         .unwrap();
     assert!(
-        done.page.err.contains("There is no configuration 7 yet"),
+        done.output.err.contains("There is no configuration 7 yet"),
         "{}",
-        done.page.err
+        done.output.err
     );
 }
 
@@ -158,12 +165,16 @@ async fn invalid_file_is_not_sent_to_the_node() {
     // No server listens here, so an attempt to send the file would give a different error.
     let nowhere = directory.path().join("none.sock");
     let done = commit_to(&nowhere, &text, "").await.unwrap();
-    assert_eq!((done.exit, done.page.out.as_str()), (EXIT_FAILED, ""));
+    assert_eq!((done.exit, done.output.out.as_str()), (EXIT_FAILED, ""));
     for words in ["   value:  256\n", "nothing was sent"] {
-        assert!(done.page.err.contains(words), "{words}: {}", done.page.err);
+        assert!(
+            done.output.err.contains(words),
+            "{words}: {}",
+            done.output.err
+        );
     }
     let done = commit_to(&nowhere, &text, "--json").await.unwrap();
-    let object: Value = serde_json::from_str(&done.page.out).unwrap();
+    let object: Value = serde_json::from_str(&done.output.out).unwrap();
     assert_eq!(object["error"]["exit"], EXIT_FAILED);
     assert_eq!(
         (&object["valid"], &object["problems"][0]["value"]),

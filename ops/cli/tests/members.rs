@@ -110,7 +110,7 @@ fn usage_errors_of_init_join_and_token_name_the_expected_argument() {
 }
 
 #[test]
-fn ttl_and_life_flags_are_aliases() {
+fn token_lifetime_can_be_set_by_the_ttl_or_the_life_flag() {
     for command in ["token", "replace a"] {
         let parse = |option: &str| {
             let words = format!("cluster {command} {option} 15m");

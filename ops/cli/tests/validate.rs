@@ -30,10 +30,10 @@ fn validate_against_requires_a_valid_old_configuration() {
         };
         cli::validate(&args, |_| Vec::new(), |_, _| Default::default())
     };
-    let same = compare("new.conf", "new.conf").unwrap().page.out;
+    let same = compare("new.conf", "new.conf").unwrap().report.out;
     assert!(same.ends_with("Access does not change.\n"), "{same}");
     let invalid = compare("old.conf", "new.conf").unwrap();
-    assert!(!invalid.valid && !invalid.page.out.contains("Access"));
+    assert!(!invalid.valid && !invalid.report.out.contains("Access"));
     for (file, old, reason) in [
         ("new.conf", "old.conf", "which is not valid"),
         ("new.conf", "none.conf", "none.conf"),
@@ -49,7 +49,7 @@ fn example_configuration_is_valid() {
     let directory = TestDir::new();
     let verdict = directory.validate("site.conf", &example_config(), false);
     assert_eq!(
-        verdict.page.out,
+        verdict.report.out,
         format!("{} is valid\n", directory.path("site.conf").display())
     );
     assert!(verdict.valid);
@@ -61,7 +61,7 @@ fn every_error_is_listed_with_number_position_path_and_value() {
     let text = config_with_three_errors();
     let verdict = directory.validate("site.conf", &text, false);
     assert!(!verdict.valid);
-    let lines: Vec<_> = verdict.page.out.lines().collect();
+    let lines: Vec<_> = verdict.report.out.lines().collect();
     let path = directory.path("site.conf");
     assert_eq!(
         lines.first().copied(),
@@ -70,11 +70,14 @@ fn every_error_is_listed_with_number_position_path_and_value() {
     for expected in [
         &*format!(
             "1. error in line {}, column 25",
-            line_of(&text, "sometimes")
+            line_number_of(&text, "sometimes")
         ),
         "   path:   authority service internet6 source-nat",
         "   value:  sometimes",
-        &*format!("2. error in line {}, column 35", line_of(&text, "999")),
+        &*format!(
+            "2. error in line {}, column 35",
+            line_number_of(&text, "999")
+        ),
         "   path:   authority router pair node a device-interface lan vrrp priority",
         "   path:   authority router pair node a device-interface wan vrrp priority",
         "   value:  999",
@@ -82,7 +85,7 @@ fn every_error_is_listed_with_number_position_path_and_value() {
         assert!(
             lines.contains(&expected),
             "'{expected}' is not in\n{}",
-            verdict.page.out
+            verdict.report.out
         );
     }
     let said = |word: &str| lines.iter().filter(|line| line.starts_with(word)).count();
@@ -128,15 +131,15 @@ fn json_report_is_one_line_and_lists_the_problems() {
     let directory = TestDir::new();
     let text = config_with_three_errors();
     let verdict = directory.validate("site.conf", &text, true);
-    assert_eq!(verdict.page.out.matches('\n').count(), 1);
-    let report: Value = serde_json::from_str(&verdict.page.out).unwrap();
+    assert_eq!(verdict.report.out.matches('\n').count(), 1);
+    let report: Value = serde_json::from_str(&verdict.report.out).unwrap();
     assert_eq!(report["valid"], false);
     assert_eq!(report["problems"].as_array().map(Vec::len), Some(3));
     let first = &report["problems"][0];
     assert_eq!(first["severity"], "error");
     assert_eq!(
         (&first["line"], &first["column"]),
-        (&line_of(&text, "sometimes").into(), &25.into())
+        (&line_number_of(&text, "sometimes").into(), &25.into())
     );
     assert_eq!(first["path"], "authority service internet6 source-nat");
     assert_eq!(first["value"], "sometimes");
@@ -146,7 +149,7 @@ fn json_report_is_one_line_and_lists_the_problems() {
     );
 
     let verdict = directory.validate("site.conf", &example_config(), true);
-    let report: Value = serde_json::from_str(&verdict.page.out).unwrap();
+    let report: Value = serde_json::from_str(&verdict.report.out).unwrap();
     assert_eq!(
         (&report["valid"], &report["problems"]),
         (&Value::from(true), &Value::Array(vec![]))
@@ -158,22 +161,22 @@ fn node_toml_is_validated_together_with_its_configuration_file() {
     let directory = TestDir::new();
     directory.validate("site.conf", &example_config(), false);
     let verdict = directory.validate("node.toml", &example_node_toml(), false);
-    assert!(verdict.valid, "{}", verdict.page.out);
+    assert!(verdict.valid, "{}", verdict.report.out);
 
     let elsewhere = example_node_toml().replace("router = \"pair\"", "router = \"other\"");
     let verdict = directory.validate("node.toml", &elsewhere, false);
     assert!(
-        !verdict.valid && verdict.page.out.contains("   value:  other\n"),
+        !verdict.valid && verdict.report.out.contains("   value:  other\n"),
         "{}",
-        verdict.page.out
+        verdict.report.out
     );
 
     directory.validate("site.conf", &config_with_three_errors(), false);
     let verdict = directory.validate("node.toml", &example_node_toml(), false);
     assert!(
-        !verdict.valid && verdict.page.out.contains("not valid: 3 errors"),
+        !verdict.valid && verdict.report.out.contains("not valid: 3 errors"),
         "{}",
-        verdict.page.out
+        verdict.report.out
     );
 }
 
@@ -184,11 +187,11 @@ fn missing_configuration_file_in_node_toml_is_a_warning() {
     assert!(verdict.valid);
     assert!(
         verdict
-            .page
+            .report
             .out
             .contains("is valid: 1 warning\n\n1. warning\n"),
         "{}",
-        verdict.page.out
+        verdict.report.out
     );
 }
 
@@ -200,11 +203,11 @@ fn invalid_node_toml_is_reported_with_path_and_value() {
     assert!(
         !verdict.valid
             && verdict
-                .page
+                .report
                 .out
                 .contains("   path:   member[1].id\n   value:  0\n"),
         "{}",
-        verdict.page.out
+        verdict.report.out
     );
 }
 
@@ -253,7 +256,7 @@ fn file_over_the_size_limit_is_rejected() {
 fn problem_list_is_capped_at_100_in_text_and_1000_in_json() {
     let directory = TestDir::new();
     let text = "banana\n".repeat(1_234);
-    let page = directory.validate("site.conf", &text, false).page.out;
+    let page = directory.validate("site.conf", &text, false).report.out;
     assert!(page.contains(" is not valid: 1234 errors\n"), "{page}");
     assert!(
         page.contains("\n100. error") && !page.contains("\n101. error"),
@@ -264,7 +267,7 @@ fn problem_list_is_capped_at_100_in_text_and_1000_in_json() {
         "{page}"
     );
 
-    let page = directory.validate("site.conf", &text, true).page.out;
+    let page = directory.validate("site.conf", &text, true).report.out;
     let report: Value = serde_json::from_str(&page).unwrap();
     assert_eq!(report["problems"].as_array().map(Vec::len), Some(1_000));
     let counts = (&report["errors"], &report["warnings"], &report["unlisted"]);
@@ -281,7 +284,7 @@ fn byte_order_mark_is_ignored() {
 }
 
 /// The 1-based number of the first line of `text` that contains `word`.
-fn line_of(text: &str, word: &str) -> usize {
+fn line_number_of(text: &str, word: &str) -> usize {
     1 + text.lines().position(|line| line.contains(word)).unwrap()
 }
 

@@ -26,7 +26,7 @@ const POLICY_TEMPLATE: &str = "
 pub fn keepalived(text: &str) -> Result<Import, ImportError> {
     let mut source = parse::parse(text)?;
     let mut report = Report::default();
-    let links = links::take_links(&mut source, &mut report);
+    let links = links::take_addresses_by_link(&mut source, &mut report);
     if links.is_empty() {
         return Err(ImportError::Missing(
             "vrrp_instance with an interface and a virtual address ('include' is not followed)",

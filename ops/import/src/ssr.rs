@@ -31,7 +31,10 @@ pub fn ssr(text: &str) -> Result<Import, ImportError> {
         let message = "it has no name, and is now called 'imported'";
         report.add_note(NoteKind::Changed, &authority, message);
     }
-    let is_conductor = |it: &Statement| it.args_at("node role").any(|role| role == "conductor");
+    let is_conductor = |it: &Statement| {
+        it.first_args_at_path("node role")
+            .any(|role| role == "conductor")
+    };
     let conductors = authority.take_if("router", is_conductor);
     report.note_dropped(&conductors, "Tandem needs no conductor");
     let mut policies = route_policy::RoutePolicies::take_from(&mut authority);
@@ -43,6 +46,6 @@ pub fn ssr(text: &str) -> Result<Import, ImportError> {
     policies.add_notes(&mut report);
     services::convert_services(&mut authority, &mut report);
     security::convert_security(&mut authority, &mut report);
-    filter::retain_known(&mut authority, &AUTHORITY, false, &mut report);
+    filter::remove_unknown_statements(&mut authority, &AUTHORITY, false, &mut report);
     Ok(report.finish(&authority))
 }

@@ -65,7 +65,7 @@ impl Statement {
     }
 
     /// The first argument of each descendant at `path`.
-    pub(crate) fn args_at(&self, path: &str) -> impl Iterator<Item = &str> {
+    pub(crate) fn first_args_at_path(&self, path: &str) -> impl Iterator<Item = &str> {
         self.find_all(path).into_iter().map(Self::first_arg)
     }
 

@@ -61,7 +61,10 @@ fn commented_example_service_routes_only_to_the_uplink() {
         .replace("GATEWAY", "203.0.113.2");
     let valid = config::check(&completed).unwrap();
     let delivery = &valid.routers()[0].service_routes[0].delivery;
-    assert!(matches!(delivery, config::valid::Delivery::NextHops(_)));
+    assert!(matches!(
+        delivery,
+        config::valid::ForwardingMethod::NextHops(_)
+    ));
 }
 
 #[test]

@@ -15,8 +15,8 @@ use crate::{note_subjects, ssr};
 
 #[test]
 fn mutated_seeds_import_or_fail_cleanly() {
-    mutation::on_changed_seeds("ssr", 2_000, bodies::ssr);
-    mutation::on_changed_seeds("keepalived", 2_000, bodies::keepalived);
+    mutation::run_on_mutated_seeds("ssr", 2_000, bodies::ssr);
+    mutation::run_on_mutated_seeds("keepalived", 2_000, bodies::keepalived);
 }
 
 proptest! {

@@ -7,7 +7,7 @@ use crate::{assert_contains, fill_placeholders, note_subjects};
 
 pub(crate) const SSR_PAIR: &str = include_str!("../fuzz/seeds/ssr/pair");
 pub(crate) const SSR_FLAT_LINES: &str = include_str!("../fuzz/seeds/ssr/flat");
-const FILL_VALUES: [&str; 5] = [
+const PLACEHOLDER_VALUES: [&str; 5] = [
     "eth0",
     "192.0.2.2",
     "eth1",
@@ -44,7 +44,7 @@ fn ssr_pair_with_shared_macs_is_valid_once_placeholders_are_filled() {
             "policy when-ready",
         ],
     );
-    let valid = fill_placeholders(&import, &FILL_VALUES);
+    let valid = fill_placeholders(&import, &PLACEHOLDER_VALUES);
     let priorities: Vec<_> = valid.routers()[0]
         .nodes
         .iter()
@@ -68,7 +68,7 @@ fn ssr_statements_in_flat_form_are_converted() {
             "multihop-ttl 3",
         ],
     );
-    fill_placeholders(&import, &FILL_VALUES);
+    fill_placeholders(&import, &PLACEHOLDER_VALUES);
     let import = import_with(&[
         "router edge peer far router-name hub",
         "router edge service-route far next-peer far",
@@ -89,7 +89,7 @@ fn service_keeps_its_payload_encryption_policy() {
     assert!(note_subjects(&import, Security).is_empty());
     assert_eq!(
         note_subjects(&import, NeedsValue).len(),
-        FILL_VALUES.len() + 1
+        PLACEHOLDER_VALUES.len() + 1
     );
 
     let import = import_with(&[
@@ -97,7 +97,7 @@ fn service_keeps_its_payload_encryption_policy() {
         "security open encrypt false",
         "security open hmac-mode disabled",
     ]);
-    fill_placeholders(&import, &FILL_VALUES);
+    fill_placeholders(&import, &PLACEHOLDER_VALUES);
 }
 
 #[test]
@@ -190,12 +190,15 @@ fn dropped_routing_restriction_adds_a_review_placeholder() {
         assert_contains(&import, &[withheld]);
         assert_eq!(note_subjects(&import, Security).len(), 1, "{line}");
         assert!(
-            note_subjects(&import, NeedsValue).len() > FILL_VALUES.len(),
+            note_subjects(&import, NeedsValue).len() > PLACEHOLDER_VALUES.len(),
             "{line}"
         );
     }
     for line in [format!("{aggregate} false"), format!("{range} true")] {
-        fill_placeholders(&import_with(&[&format!("{routing} {line}")]), &FILL_VALUES);
+        fill_placeholders(
+            &import_with(&[&format!("{routing} {line}")]),
+            &PLACEHOLDER_VALUES,
+        );
     }
 }
 
@@ -206,7 +209,7 @@ fn bgp_neighbor_keeps_only_the_settings_of_its_address_family() {
         &format!("{NEIGHBOR_PATH} address-family ipv4-unicast prefix-limit max-prefixes 50"),
     ]);
     assert_contains(&import, &["maximum-prefixes 50"]);
-    fill_placeholders(&import, &FILL_VALUES);
+    fill_placeholders(&import, &PLACEHOLDER_VALUES);
 }
 
 #[test]
@@ -222,7 +225,7 @@ fn dhcp_relay_limited_to_some_routers_adds_a_review_placeholder() {
     let import = import_with(&lines);
     assert_contains(&import, &["dhcp-relay \"SUPPLY: 198.51.100.9 "]);
     assert_eq!(note_subjects(&import, Security).len(), 1);
-    assert!(note_subjects(&import, NeedsValue).len() > FILL_VALUES.len());
+    assert!(note_subjects(&import, NeedsValue).len() > PLACEHOLDER_VALUES.len());
 }
 
 #[test]
@@ -235,7 +238,7 @@ fn unsupported_value_fails_validation_instead_of_using_the_default() {
     ] {
         assert_eq!(
             note_subjects(&import_with(&[line]), NeedsValue).len(),
-            FILL_VALUES.len() + 1,
+            PLACEHOLDER_VALUES.len() + 1,
             "{line}"
         );
     }

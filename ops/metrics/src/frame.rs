@@ -31,7 +31,7 @@ pub struct Frame {
 }
 
 /// The size in bytes of one cell (the encoded values of one series for one interval) in the retention `tier`.
-pub const fn cell_bytes(tier: Tier) -> usize {
+pub const fn cell_size_bytes(tier: Tier) -> usize {
     match tier {
         Tier::Short => 10,
         Tier::Intermediate | Tier::Long => 20,
@@ -40,8 +40,10 @@ pub const fn cell_bytes(tier: Tier) -> usize {
 
 /// Estimates the disk space in bytes of a full retention tier with `series` series.
 pub fn estimated_disk_bytes(retention: Retention, series: usize) -> u64 {
-    let frame = u64::try_from(series * cell_bytes(retention.tier)).unwrap_or(u64::MAX);
-    let whole = frame.saturating_add(16).saturating_mul(retention.points());
+    let frame = u64::try_from(series * cell_size_bytes(retention.tier)).unwrap_or(u64::MAX);
+    let whole = frame
+        .saturating_add(16)
+        .saturating_mul(retention.points_per_series());
     // Overhead: old data is deleted one segment at a time, and each segment lists its series.
     whole + whole / 16
 }
@@ -49,7 +51,7 @@ pub fn estimated_disk_bytes(retention: Retention, series: usize) -> u64 {
 impl Frame {
     /// Encodes `buckets` as the frame of the `step` seconds from `start`.
     pub fn new(tier: Tier, start: u64, step: u32, buckets: &BTreeMap<SeriesId, Bucket>) -> Self {
-        let mut cells = Vec::with_capacity(buckets.len() * cell_bytes(tier));
+        let mut cells = Vec::with_capacity(buckets.len() * cell_size_bytes(tier));
         for bucket in buckets.values() {
             encode_cell(&mut cells, tier, bucket);
         }
@@ -70,7 +72,7 @@ impl Frame {
     /// Whether the frame satisfies the invariants of [`Frame::new`]. A frame received from the peer may not.
     pub fn is_well_formed(&self) -> bool {
         self.step > 0
-            && self.cells.len() == self.ids.len() * cell_bytes(self.tier)
+            && self.cells.len() == self.ids.len() * cell_size_bytes(self.tier)
             && self.ids.is_sorted_by(|one, next| one < next)
     }
 
@@ -137,7 +139,7 @@ impl RollUp {
             self.ids = Arc::clone(&frame.ids);
             self.current_buckets = vec![None; frame.ids.len()];
         }
-        let cells = frame.cells.chunks_exact(cell_bytes(frame.tier));
+        let cells = frame.cells.chunks_exact(cell_size_bytes(frame.tier));
         for (sum, cell) in self.current_buckets.iter_mut().zip(cells) {
             if let Some(later) = Frame::decode_cell(frame.tier, cell) {
                 *sum = Some(sum.map_or(later, |sum| sum.merge(later)));
@@ -182,7 +184,7 @@ mod tests {
         #[test]
         fn arbitrary_cell_bytes_decode_to_a_valid_bucket_or_none(cell: Vec<u8>) {
             for tier in Tier::ALL {
-                prop_assert!(Frame::decode_cell(tier, &cell).is_none_or(|it| it.count > 0 && cell.len() >= cell_bytes(tier)));
+                prop_assert!(Frame::decode_cell(tier, &cell).is_none_or(|it| it.count > 0 && cell.len() >= cell_size_bytes(tier)));
             }
         }
     }

@@ -14,7 +14,7 @@ mod sampler;
 mod series;
 
 pub use bucket::Bucket;
-pub use frame::{Frame, RollUp, cell_bytes, estimated_disk_bytes};
+pub use frame::{Frame, RollUp, cell_size_bytes, estimated_disk_bytes};
 pub use history::{AggregateFunction, History, Point};
 pub use sampler::{Reading, Sampler};
 pub use series::{Series, SeriesId};

@@ -14,7 +14,7 @@ const QUERY_BYTES_PER_EXTRA_STEP: usize = 256;
 #[derive(Debug)]
 pub(crate) struct WorkBudget {
     steps_left: usize,
-    is_exceeded: bool,
+    has_deferred_work: bool,
 }
 
 impl WorkBudget {
@@ -24,23 +24,23 @@ impl WorkBudget {
     pub(crate) const PER_EVENT: Self = Self::for_messages(32);
     /// The work budget of one pass over all backlogged sessions, and of one session's table update. It is enough to
     /// fill a resend cache, and takes a few milliseconds.
-    pub(crate) const PER_ROUND: Self = Self::for_messages(1_200);
+    pub(crate) const PER_BACKLOG_ROUND: Self = Self::for_messages(1_200);
     /// The budget for the messages that precede a recovery response: about as many rows as fit in a resend cache.
-    pub(crate) const RECOVERY: Self = Self::for_messages(8_000);
+    pub(crate) const PER_RECOVERY: Self = Self::for_messages(8_000);
 
     const fn for_messages(messages: usize) -> Self {
         Self {
             steps_left: messages * STEPS_PER_MESSAGE,
-            is_exceeded: false,
+            has_deferred_work: false,
         }
     }
 
     /// Charges for examining one item, for a subscription whose query has `query_len` bytes. Returns `false` if the
     /// budget was already spent.
-    pub(crate) const fn try_examine(&mut self, query_len: usize) -> bool {
-        self.is_exceeded = self.is_spent();
+    pub(crate) const fn try_charge_item(&mut self, query_len: usize) -> bool {
+        self.has_deferred_work = self.is_spent();
         self.spend(1, query_len);
-        !self.is_exceeded
+        !self.has_deferred_work
     }
 
     pub(crate) const fn charge_message(&mut self, query_len: usize) {
@@ -60,8 +60,8 @@ impl WorkBudget {
     }
 
     /// Whether work was left undone because the budget ran out.
-    pub(crate) const fn is_exceeded(&self) -> bool {
-        self.is_exceeded
+    pub(crate) const fn has_deferred_work(&self) -> bool {
+        self.has_deferred_work
     }
 
     const fn spend(&mut self, steps: usize, query_len: usize) {

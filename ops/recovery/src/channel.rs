@@ -105,7 +105,7 @@ impl Channel {
     }
 
     /// Whether the channel carries entries of the cluster's event log.
-    pub(crate) const fn has_log(self) -> bool {
+    pub(crate) const fn carries_event_log(self) -> bool {
         !matches!(
             self,
             Self::Metrics | Self::Sessions | Self::Routes | Self::System
@@ -241,7 +241,7 @@ impl Topic {
     }
 
     /// The lowest role that could receive any message of this topic.
-    pub(crate) fn least_role(&self) -> Role {
+    pub(crate) fn min_required_role(&self) -> Role {
         let is_guarded = |it: &Value| matches!(it.as_str(), Some("admin" | "audit" | "config"));
         match self.query.get("types").and_then(Value::as_array) {
             Some(types) if types.iter().all(is_guarded) => Role::Operator,

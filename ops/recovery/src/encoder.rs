@@ -21,9 +21,9 @@ pub struct HubCounters {
     /// Connections closed as slow consumers (close code 4408).
     pub slow_disconnects: u64,
     /// Successful recoveries of sessions that this node already owned.
-    pub recovered_here: u64,
+    pub local_recoveries: u64,
     /// Successful recoveries of sessions that moved here from the peer.
-    pub recovered_moved: u64,
+    pub recoveries_from_peer: u64,
     /// Recoveries that failed.
     pub failed_recoveries: u64,
     /// Failed recoveries that the rate limit rejected. They also count in `failed_recoveries`.
@@ -64,7 +64,7 @@ impl TokenDigest {
 }
 
 #[derive(Debug)]
-pub(crate) struct Encoder {
+pub(crate) struct MessageEncoder {
     pub(crate) now: ClockReading,
     pub(crate) limits: BufferLimits,
     pub(crate) counts: HubCounters,
@@ -72,7 +72,7 @@ pub(crate) struct Encoder {
     random_counter: u64,
 }
 
-impl Encoder {
+impl MessageEncoder {
     pub(crate) fn new(seed: &[u8; 32], limits: BufferLimits, now: ClockReading) -> Self {
         Self {
             now,

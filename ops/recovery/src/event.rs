@@ -141,11 +141,11 @@ pub struct RecoveryAttempt {
     /// The client's address.
     pub address: IpAddr,
     /// The name of the principal, if the credential was valid.
-    pub by: Option<String>,
+    pub principal_name: Option<String>,
     /// The number of replayed messages, or the error code.
     pub outcome: Result<u64, &'static str>,
     /// Whether the session moved here from the peer.
-    pub has_moved: bool,
+    pub moved_from_peer: bool,
     /// The time from the request to the response.
     pub duration: Duration,
 }

@@ -179,7 +179,7 @@ pub(crate) struct ChannelTable {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Feeds {
+pub(crate) struct ChannelStore {
     /// The retained log entries, in order of arrival at this node.
     log: VecDeque<Entry>,
     /// The number of entries evicted from the front of `log`.
@@ -193,7 +193,7 @@ pub(crate) struct Feeds {
     pub(crate) tables: BTreeMap<Channel, ChannelTable>,
 }
 
-impl Feeds {
+impl ChannelStore {
     pub(crate) fn append_entries(&mut self, entries: Vec<Entry>) {
         for entry in entries {
             if self.end_cursor.advance(&entry.position) {
@@ -226,14 +226,14 @@ impl Feeds {
 
     /// Whether log entries that `cursor` has not read were evicted. Ignores streams in which `cursor` has read nothing:
     /// they may have ended before the log of the session's previous node started.
-    pub(crate) fn has_evicted_unread(&self, cursor: &Cursor) -> bool {
+    pub(crate) fn has_evicted_unread_entries(&self, cursor: &Cursor) -> bool {
         let mut started = cursor.0.iter().filter(|(_, read)| **read > 0);
         let evicted = &self.evicted_cursor.0;
         started.any(|(epoch, read)| evicted.get(epoch).is_some_and(|gone| read < gone))
     }
 
     /// The number of entries received so far, in units of a tenth of the log's capacity.
-    pub(crate) fn log_tenths_received(&self) -> usize {
+    pub(crate) fn received_in_tenths_of_capacity(&self) -> usize {
         (self.evicted_count + self.log.len()) / (MAX_LOG_ENTRIES / 10)
     }
 
@@ -332,7 +332,7 @@ mod tests {
             streams in prop::collection::vec(0..4_u8, 40),
             read in prop::collection::vec((0..5_u8, prop_oneof![0..80_usize, MAX_LOG_ENTRIES..MAX_LOG_ENTRIES + 80]), 0..12),
         ) {
-            let (mut feeds, mut cursor) = (Feeds::default(), Cursor::default());
+            let (mut feeds, mut cursor) = (ChannelStore::default(), Cursor::default());
             let entries = streams.into_iter().cycle().zip(0..MAX_LOG_ENTRIES + evicted).map(|(stream, offset)| Entry {
                 position: position(stream, offset),
                 event_types: Vec::new(),

@@ -24,8 +24,8 @@ use serde_json::{Value, json};
 use types::Instant;
 
 use crate::budget::WorkBudget;
-use crate::encoder::{Encoder, HubCounters, build_message};
-use crate::feed::Feeds;
+use crate::encoder::{HubCounters, MessageEncoder, build_message};
+use crate::feed::ChannelStore;
 use crate::limits::RecoveryLimiter;
 use crate::session::{AttachmentState, Session, SessionId, SessionRecord};
 use crate::{
@@ -50,11 +50,11 @@ pub struct Hub {
     /// The `recover_session` requests that are waiting for the peer, by connection.
     pending_recoveries: BTreeMap<ConnectionId, PendingRecovery>,
     recovery_limiters: BTreeMap<IpAddr, RecoveryLimiter>,
-    feeds: Feeds,
+    feeds: ChannelStore,
     backfills: BackfillQueue,
     backlog: BacklogScheduler,
     replicas: ReplicationState,
-    encoder: Encoder,
+    encoder: MessageEncoder,
     swept_at: Instant,
     is_shut_down: bool,
     touched_sessions: BTreeSet<SessionId>,
@@ -63,7 +63,7 @@ pub struct Hub {
 
 /// The channels needed by local sessions and, to be ready for failover, by the peer's sessions.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct RequiredChannels {
+pub struct SubscribedChannels {
     /// The subscribed channels that have a state table, each with whether the hub has that table yet.
     pub channels: BTreeMap<Channel, bool>,
     /// Whether any subscription needs the ranking of the busiest sessions.
@@ -84,7 +84,7 @@ pub struct HubStats {
     /// The number of replicas of the peer's sessions.
     pub replicas: usize,
     /// The number of recoverable sessions of which the peer may lack a current replica.
-    pub unreplicated: usize,
+    pub unreplicated_sessions: usize,
     /// The number of subscriptions of local sessions.
     pub subscriptions: usize,
     /// Total size of the cached messages of local sessions and replicas.
@@ -97,7 +97,7 @@ impl Hub {
     /// Creates a hub with no clients and an unreachable peer. Tokens are derived from `seed`, which must be secret and
     /// random.
     pub fn new(config: HubConfig, seed: &[u8; 32], now: ClockReading) -> Self {
-        let mut encoder = Encoder::new(seed, config.limits.buffers, now);
+        let mut encoder = MessageEncoder::new(seed, config.limits.buffers, now);
         let incarnation = u64::try_from(encoder.next_random() >> 64).unwrap_or_default();
         Self {
             config,
@@ -105,7 +105,7 @@ impl Hub {
             sessions: BTreeMap::new(),
             pending_recoveries: BTreeMap::new(),
             recovery_limiters: BTreeMap::new(),
-            feeds: Feeds::default(),
+            feeds: ChannelStore::default(),
             backfills: BackfillQueue::default(),
             backlog: BacklogScheduler::default(),
             replicas: ReplicationState::new(incarnation),
@@ -128,7 +128,7 @@ impl Hub {
             }
             Event::Pong(id, flushed) => self.record_activity(id, Some(flushed)),
             Event::Flushed(id, seq) => {
-                if let Some((session, encoder)) = self.touch_session(id) {
+                if let Some((session, encoder)) = self.session_for_output(id) {
                     session.record_flush(seq, encoder);
                 }
             }
@@ -164,8 +164,8 @@ impl Hub {
     }
 
     /// The channels whose state the driver must supply with `Event::ChannelState`.
-    pub fn required_channels(&self) -> RequiredChannels {
-        let mut wanted = RequiredChannels::default();
+    pub fn subscribed_channels(&self) -> SubscribedChannels {
+        let mut wanted = SubscribedChannels::default();
         for it in self.session_records().flat_map(|it| &it.subscriptions) {
             let channel = it.topic.channel;
             if channel.has_snapshot() {
@@ -201,7 +201,7 @@ impl Hub {
             pending_recoveries: self.pending_recoveries.len(),
             replicas: self.replicas.records().count(),
             subscriptions: sessions().map(|it| it.record.subscriptions.len()).sum(),
-            unreplicated: if is_replicated { 0 } else { recoverable },
+            unreplicated_sessions: if is_replicated { 0 } else { recoverable },
             cached_bytes: sessions().map(|it| it.cache.bytes()).sum::<usize>()
                 + self.replicas.cached_bytes(),
             counters: self.encoder.counts,
@@ -227,19 +227,19 @@ impl Hub {
                 connection.last_seen = self.encoder.now.at;
             }
         }
-        self.with_durability_notice(|hub| hub.config = config);
+        self.apply_and_notify_durability(|hub| hub.config = config);
         self.touched_sessions.extend(self.sessions.keys().cloned());
     }
 
     fn run_pending_work(&mut self) {
-        self.serve_touched_sessions();
+        self.flush_pending_sessions();
         self.run_backlog_round();
-        self.serve_touched_sessions();
+        self.flush_pending_sessions();
         self.send_batch();
         self.start_next_backfill();
     }
 
-    fn serve_touched_sessions(&mut self) {
+    fn flush_pending_sessions(&mut self) {
         let waits_for_copy = self.replicates_before_send();
         while let Some(id) = self.touched_sessions.pop_first() {
             let Some(session) = self.sessions.get_mut(&id) else {
@@ -251,7 +251,7 @@ impl Hub {
                     AttachmentState::Detached { .. } => WorkBudget::NONE,
                 };
                 session.enqueue_pending(&self.feeds, &mut self.encoder, &mut budget);
-                if budget.is_exceeded() {
+                if budget.has_deferred_work() {
                     self.backlog.enqueue(session);
                 }
             }
@@ -269,7 +269,10 @@ impl Hub {
     }
 
     /// Returns the session of connection `id`, and marks it as touched so that its pending output is processed.
-    fn touch_session(&mut self, id: ConnectionId) -> Option<(&mut Session, &mut Encoder)> {
+    fn session_for_output(
+        &mut self,
+        id: ConnectionId,
+    ) -> Option<(&mut Session, &mut MessageEncoder)> {
         let session = self.connections.get(&id)?.session.as_ref()?;
         self.touched_sessions.insert(session.clone());
         Some((self.sessions.get_mut(session)?, &mut self.encoder))
@@ -317,12 +320,12 @@ impl Hub {
     }
 
     fn append_log_entries(&mut self, entries: Vec<Entry>) {
-        let before = self.feeds.log_tenths_received();
+        let before = self.feeds.received_in_tenths_of_capacity();
         self.feeds.append_entries(entries);
         self.touched_sessions.extend(self.sessions.keys().cloned());
         // Replicate periodically even if a session matches no entries. Otherwise its replica's cursor would fall behind
         // the retained log.
-        if self.feeds.log_tenths_received() > before {
+        if self.feeds.received_in_tenths_of_capacity() > before {
             let ids = self.sessions.keys().cloned();
             self.replicas.dirty_sessions.extend(ids);
         }
@@ -332,7 +335,7 @@ impl Hub {
         let differences = self.feeds.update_table(channel, rows, as_of);
         for (id, session) in self.sessions.iter_mut().filter(|_| !self.is_shut_down) {
             let (all, mut out) = session.subscriptions_and_outbox(&mut self.encoder);
-            let mut budget = WorkBudget::PER_ROUND;
+            let mut budget = WorkBudget::PER_BACKLOG_ROUND;
             for subscription in all.iter_mut().filter(|it| it.topic.channel == channel) {
                 subscription.handle_changes(&differences, &mut out, &mut budget);
                 self.touched_sessions.insert(id.clone());

@@ -32,8 +32,8 @@ pub use event::{
 };
 pub use feed::{Cursor, Entry, Position, Row, RowEventTypes};
 pub use history::{Backfill, BackfillQuery};
-pub use hub::{Hub, HubStats, RequiredChannels};
-pub use limits::{BufferLimits, Limits, ReplicationMode, address_limit_key};
+pub use hub::{Hub, HubStats, SubscribedChannels};
+pub use limits::{BufferLimits, Limits, ReplicationMode, per_address_limit_key};
 pub use peer_message::{HubReply, PeerRequest};
 pub use request::{Credential, Request};
 

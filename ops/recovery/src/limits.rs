@@ -21,7 +21,7 @@ pub struct Limits {
     /// How long a session recovery waits for the owner node's reply, or for a quorum to declare that node dead.
     pub handover_timeout: Duration,
     /// Maximum number of recoveries per address in ten seconds; 1 to 100.
-    pub max_recoveries: u16,
+    pub max_recoveries_per_address: u16,
     /// Interval between pings to each client.
     pub ping_interval: Duration,
     /// A connection is closed after this long without receiving a frame.
@@ -73,7 +73,7 @@ impl Default for Limits {
             },
             replication: ReplicationMode::BeforeSend,
             handover_timeout: Duration::from_millis(1_500),
-            max_recoveries: 3,
+            max_recoveries_per_address: 3,
             ping_interval: Duration::from_secs(15),
             idle_timeout: Duration::from_secs(35),
             peer_ack_timeout: Duration::from_millis(250),
@@ -86,14 +86,14 @@ impl Default for Limits {
 
 impl Limits {
     /// Whether `address` is exempt from the per-address limits.
-    pub fn trusts(&self, address: IpAddr) -> bool {
+    pub fn is_trusted_address(&self, address: IpAddr) -> bool {
         self.trusted_prefixes.iter().any(|it| it.contains(&address))
     }
 }
 
 /// The key for per-address limits: an IPv4 address itself, or the /64 of an IPv6 address, since one host can use the
 /// whole subnet.
-pub fn address_limit_key(address: IpAddr) -> IpAddr {
+pub fn per_address_limit_key(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => address,
         IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),

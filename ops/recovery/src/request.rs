@@ -13,7 +13,7 @@ use crate::feed::Bookmark;
 /// The highest sequence number: the largest integer that JavaScript represents exactly.
 pub(crate) const MAX_SEQ: u64 = (1 << 53) - 1;
 /// Maximum length of the request fields that a response echoes: `id` and `type`.
-const MAX_ECHOED_LEN: usize = 200;
+const MAX_ECHOED_FIELD_LEN: usize = 200;
 
 pub(crate) const ENABLE_RECOVERY_TYPE: &str = "enable_session_recovery";
 pub(crate) const RECOVER_SESSION_TYPE: &str = "recover_session";
@@ -109,7 +109,7 @@ impl Request {
 
     fn parse_body(&mut self, fields: &Map<String, Value>) -> Result<RequestBody, RequestError> {
         let text = |name| fields.get(name).and_then(Value::as_str);
-        let is_short = |text: &str| text.len() <= MAX_ECHOED_LEN;
+        let is_short = |text: &str| text.len() <= MAX_ECHOED_FIELD_LEN;
         let id = fields.get("id").filter(|id| !id.is_null());
         let is_valid = |id: &&Value| id.is_number() || id.as_str().is_some_and(is_short);
         self.header.id = id.filter(is_valid).cloned();
@@ -209,7 +209,7 @@ fn parse_subscriptions(
         let since = entry.get("since").map(|given| {
             Bookmark::parse(given).ok_or_else(|| wrong("since must be the position of an event"))
         });
-        if since.is_some() && !topic.channel.has_log() {
+        if since.is_some() && !topic.channel.carries_event_log() {
             return Err(wrong("this channel has no log to resume from"));
         }
         Ok(SubscriptionRequest {

@@ -15,24 +15,24 @@ use types::Instant;
 
 use crate::budget::WorkBudget;
 use crate::cache::{Message, ResendCache};
-use crate::encoder::{Encoder, TokenDigest, build_message};
+use crate::encoder::{MessageEncoder, TokenDigest, build_message};
 use crate::error::RequestError;
-use crate::feed::Feeds;
+use crate::feed::ChannelStore;
 use crate::limits::SlidingWindow;
 use crate::request::RecoveryParams;
 use crate::subscription::Subscription;
 use crate::{Action, CloseReason, ConnectionId, Principal, Role};
 
 /// The number of unflushed messages at which a client counts as lagging, until its unflushed bytes fall below
-/// `CAUGHT_UP_BYTES`.
-const LAGGING_MESSAGES: u64 = 200;
-const CAUGHT_UP_BYTES: usize = 16 << 10;
+/// `LAG_END_BYTES`.
+const LAG_START_MESSAGES: u64 = 200;
+const LAG_END_BYTES: usize = 16 << 10;
 /// Backlog in bytes at which an unauthenticated client is disconnected.
 const MAX_ANONYMOUS_BACKLOG_BYTES: usize = 32 << 10;
 /// A client is disconnected if its socket accepts no pending data for this long.
 const WRITE_STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of messages passed to the I/O driver but not yet flushed to the socket.
-const MAX_IN_FLIGHT: u64 = 64;
+const MAX_UNFLUSHED_MESSAGES: u64 = 64;
 /// Number of flushed messages kept while recovery is not enabled, because a client may enable it before reading its
 /// first messages.
 const MESSAGES_KEPT_WITHOUT_RECOVERY: u64 = 16;
@@ -186,17 +186,17 @@ pub(crate) struct Session {
     pub(crate) attachment_state: AttachmentState,
     /// The plaintext recovery token, if this node generated it.
     pub(crate) token: Option<String>,
-    pub(crate) enable_limiter: SlidingWindow<1, 10>,
+    pub(crate) enable_recovery_limiter: SlidingWindow<1, 10>,
     /// The last sequence number that the peer has acknowledged; `None` while it has no replica.
     pub(crate) replicated_seq: Option<u64>,
     /// The last sequence number that may be written to the client.
-    pub(crate) writable_seq: u64,
+    pub(crate) last_writable_seq: u64,
     pub(crate) is_backlogged: bool,
 }
 
 /// Assigns sequence numbers to a session's outgoing messages and appends them to its resend cache.
 pub(crate) struct Outbox<'a> {
-    pub(crate) encoder: &'a mut Encoder,
+    pub(crate) encoder: &'a mut MessageEncoder,
     pub(crate) role: Role,
     cache: &'a mut ResendCache,
     attachment: Option<&'a mut Attachment>,
@@ -222,7 +222,7 @@ impl Outbox<'_> {
     }
 
     /// Appends a response that contains a token. Only the current connection receives it; the cache gets a placeholder.
-    pub(crate) fn enqueue_secret(&mut self, body: &Value) {
+    pub(crate) fn enqueue_token_response(&mut self, body: &Value) {
         let seq = self.next_seq();
         let stamp = self.encoder.envelope_prefix(Some(seq));
         if let Some(attachment) = &mut self.attachment {
@@ -237,7 +237,7 @@ impl Outbox<'_> {
         let seq = self.next_seq();
         if let Some(it) = &mut self.attachment {
             it.unflushed_bytes += text.len();
-            it.is_lagging |= seq - it.flushed_seq >= LAGGING_MESSAGES
+            it.is_lagging |= seq - it.flushed_seq >= LAG_START_MESSAGES
                 || it.unflushed_bytes >= self.encoder.limits.soft_limit_bytes;
         }
         let text = text.into();
@@ -256,12 +256,12 @@ impl Session {
         attachment_state: AttachmentState,
     ) -> Self {
         Self {
-            writable_seq: cache.last_seq(),
+            last_writable_seq: cache.last_seq(),
             record,
             cache,
             attachment_state,
             token: None,
-            enable_limiter: SlidingWindow::default(),
+            enable_recovery_limiter: SlidingWindow::default(),
             replicated_seq: None,
             is_backlogged: false,
         }
@@ -281,7 +281,7 @@ impl Session {
     /// Borrows the session's subscriptions together with the outbox for their messages.
     pub(crate) fn subscriptions_and_outbox<'a>(
         &'a mut self,
-        encoder: &'a mut Encoder,
+        encoder: &'a mut MessageEncoder,
     ) -> (&'a mut Vec<Subscription>, Outbox<'a>) {
         let attachment = match &mut self.attachment_state {
             AttachmentState::Attached(attachment) => Some(attachment),
@@ -298,8 +298,8 @@ impl Session {
 
     pub(crate) fn enqueue_pending(
         &mut self,
-        feeds: &Feeds,
-        encoder: &mut Encoder,
+        feeds: &ChannelStore,
+        encoder: &mut MessageEncoder,
         budget: &mut WorkBudget,
     ) {
         let (subscriptions, mut out) = self.subscriptions_and_outbox(encoder);
@@ -309,7 +309,7 @@ impl Session {
     }
 
     /// Generates, stores and returns a new recovery token.
-    pub(crate) fn new_token(&mut self, encoder: &mut Encoder) -> String {
+    pub(crate) fn new_token(&mut self, encoder: &mut MessageEncoder) -> String {
         let token = encoder.uuid();
         self.record.token = Some(TokenDigest::from_token(&token));
         self.token.insert(token).clone()
@@ -348,7 +348,7 @@ impl Session {
         }
     }
 
-    pub(crate) fn record_flush(&mut self, seq: u64, encoder: &Encoder) {
+    pub(crate) fn record_flush(&mut self, seq: u64, encoder: &MessageEncoder) {
         let is_recoverable = self.is_recoverable();
         let AttachmentState::Attached(it) = &mut self.attachment_state else {
             return;
@@ -358,7 +358,7 @@ impl Session {
         let taken = unflushed.zip(it.flushed_seq..seq);
         it.unflushed_bytes -= taken.map(|(message, _)| message.text.len()).sum::<usize>();
         (it.flushed_seq, it.stalled_since) = (seq, encoder.now.at);
-        it.is_lagging &= it.unflushed_bytes >= CAUGHT_UP_BYTES;
+        it.is_lagging &= it.unflushed_bytes >= LAG_END_BYTES;
         self.cache.trim(encoder.limits, seq);
         if !is_recoverable {
             self.cache
@@ -371,11 +371,11 @@ impl Session {
     pub(crate) fn write_to_client(
         &mut self,
         waits_for_copy: bool,
-        encoder: &Encoder,
+        encoder: &MessageEncoder,
         actions: &mut Vec<Action>,
     ) -> Result<(), CloseReason> {
         if !(waits_for_copy && self.is_recoverable()) {
-            self.writable_seq = self.cache.last_seq();
+            self.last_writable_seq = self.cache.last_seq();
         }
         let role = self.record.role();
         let AttachmentState::Attached(it) = &mut self.attachment_state else {
@@ -392,7 +392,10 @@ impl Session {
         if it.written_seq == it.flushed_seq {
             it.stalled_since = encoder.now.at;
         }
-        let due = it.written_seq + 1..=self.writable_seq.min(it.flushed_seq + MAX_IN_FLIGHT);
+        let due = it.written_seq + 1
+            ..=self
+                .last_writable_seq
+                .min(it.flushed_seq + MAX_UNFLUSHED_MESSAGES);
         for (message, seq) in self.cache.messages_after(it.written_seq).zip(due) {
             let responses = &mut it.token_responses;
             let secret = responses.extract_if(.., |(at, _)| *at == seq).next();

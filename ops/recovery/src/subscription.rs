@@ -13,7 +13,7 @@ use types::Instant;
 use crate::budget::WorkBudget;
 use crate::channel::Topic;
 use crate::encoder::merge_objects;
-use crate::feed::{ChannelTable, Cursor, Feeds, RowChange, RowDiff};
+use crate::feed::{ChannelStore, ChannelTable, Cursor, RowChange, RowDiff};
 use crate::session::Outbox;
 use crate::{Channel, Role, Row};
 
@@ -89,7 +89,7 @@ impl Subscription {
 
     /// Resets the subscription after a move from the peer. It gets a new snapshot, because the nodes sample channel
     /// state at different times.
-    pub(crate) fn reset_after_move(mut self, feeds: &Feeds) -> Self {
+    pub(crate) fn reset_after_handover(mut self, feeds: &ChannelStore) -> Self {
         // Earlier releases have no log for these channels, so their subscriptions arrive with an empty cursor.
         let was_a_state = matches!(
             self.topic.channel,
@@ -99,7 +99,7 @@ impl Subscription {
             self.cursor = feeds.initial_cursor(self.topic.channel, false);
         }
         Self {
-            is_broken: self.is_broken || feeds.has_evicted_unread(&self.cursor),
+            is_broken: self.is_broken || feeds.has_evicted_unread_entries(&self.cursor),
             wants_past: self.wants_past,
             ..Self::new(self.id, self.topic, self.cursor, false)
         }
@@ -111,7 +111,7 @@ impl Subscription {
     }
 
     /// Records that the client missed messages, so that it gets a new snapshot and a gap event.
-    pub(crate) const fn mark_gap(&mut self) {
+    pub(crate) const fn mark_messages_missed(&mut self) {
         (self.is_owed, self.is_broken) = (self.topic.channel.has_snapshot(), true);
     }
 
@@ -149,7 +149,7 @@ impl Subscription {
             let replaced = before.map_or(0, |(_, replaced)| replaced + 1);
             out.encoder.counts.add(self.topic.channel, 0, replaced > 0);
             if change.row.event_types.is_conflated
-                && (out.is_client_lagging() || !budget.try_examine(self.weight))
+                && (out.is_client_lagging() || !budget.try_charge_item(self.weight))
             {
                 self.waiting
                     .insert(change.row.key.clone(), (change, replaced));
@@ -172,13 +172,13 @@ impl Subscription {
     /// entries stay in the log.
     pub(crate) fn enqueue_pending(
         &mut self,
-        feeds: &Feeds,
+        feeds: &ChannelStore,
         out: &mut Outbox<'_>,
         budget: &mut WorkBudget,
     ) {
         let table = feeds.tables.get(&self.topic.channel);
         if let Some(table) = table.filter(|_| !out.is_client_lagging()) {
-            if self.tick.is_some() && budget.try_examine(self.weight) {
+            if self.tick.is_some() && budget.try_charge_item(self.weight) {
                 self.emit_metrics_tick(table, out);
                 budget.charge_filtering(table.rows.len(), self.weight);
                 budget.charge_rows(self.series.len(), self.weight);
@@ -192,7 +192,7 @@ impl Subscription {
         }
         while !out.is_client_lagging()
             && let Some(first) = self.waiting.first_entry()
-            && budget.try_examine(self.weight)
+            && budget.try_charge_item(self.weight)
         {
             let (change, replaced) = first.remove();
             self.emit_change(&change, replaced, out);
@@ -204,23 +204,23 @@ impl Subscription {
     /// Appends the unread entries of the channel's log to `out`, if the channel has a log.
     pub(crate) fn emit_log_entries(
         &mut self,
-        feeds: &Feeds,
+        feeds: &ChannelStore,
         out: &mut Outbox<'_>,
         budget: &mut WorkBudget,
     ) {
-        if !self.topic.channel.has_log() {
+        if !self.topic.channel.carries_event_log() {
             return;
         }
         let first_unread = || feeds.first_unread_index(&self.cursor);
         let mut next = self.next.unwrap_or_else(first_unread);
-        if (self.is_broken || next < feeds.oldest_index()) && budget.try_examine(self.weight) {
+        if (self.is_broken || next < feeds.oldest_index()) && budget.try_charge_item(self.weight) {
             self.is_broken = false;
             self.emit_event("log.gap", json!({ "data": {} }), Role::Anonymous, out);
             next = next.max(feeds.oldest_index());
         }
         while !out.is_client_lagging()
             && let Some(entry) = feeds.entry_at(next)
-            && budget.try_examine(self.weight)
+            && budget.try_charge_item(self.weight)
         {
             next += 1;
             let mut types = entry.event_types.iter();
@@ -264,7 +264,7 @@ impl Subscription {
         }
         if sends_all || !points.is_empty() {
             let data = json!({ "data": { "t": t, "interval_s": self.topic.interval_s(), "points": points } });
-            let fields = merge_objects(data, conflated_field(replaced));
+            let fields = merge_objects(data, conflated_count_json(replaced));
             self.emit_event("metrics.tick", fields, Role::Anonymous, out);
         }
     }
@@ -278,7 +278,7 @@ impl Subscription {
         let gone = change.is_removal.then(|| json!({ "removed": true }));
         let data = merge_objects(change.row.data.clone(), gone.unwrap_or_default());
         let fields = json!({ "data": data });
-        let fields = merge_objects(fields, conflated_field(replaced));
+        let fields = merge_objects(fields, conflated_count_json(replaced));
         self.emit_event(change.event_type, fields, Role::Anonymous, out);
     }
 
@@ -296,7 +296,7 @@ fn series_value(series: &Row) -> Value {
     series.data.get("value").cloned().unwrap_or_default()
 }
 
-fn conflated_field(replaced: u64) -> Value {
+fn conflated_count_json(replaced: u64) -> Value {
     if replaced > 0 {
         json!({ "conflated": replaced })
     } else {

@@ -9,7 +9,7 @@ use types::access::Caller;
 
 use super::authorize;
 use super::ports::{ApiError, Node};
-use super::slot::NodeSlot;
+use super::slot::BackendSlot;
 
 /// The context of an API call in progress: its caller, the node, and its audit details.
 #[derive(Clone)]
@@ -17,7 +17,7 @@ pub struct CallContext {
     /// The authenticated caller.
     pub caller: Caller,
     pub(crate) node: Arc<dyn Node>,
-    pub(crate) slot: NodeSlot,
+    pub(crate) backend_slot: BackendSlot,
     /// The call's parameters for the audit log; `None` while the call is not audited.
     pub(crate) audit_details: Arc<Mutex<Option<String>>>,
 }

@@ -13,7 +13,7 @@ use crate::query::baselines::CounterBaselines;
 /// The slot for the node that answers API calls. While it is empty, calls fail with the reason that startup
 /// is waiting.
 #[derive(Clone)]
-pub struct NodeSlot {
+pub struct BackendSlot {
     installed: Arc<OnceLock<InstalledBackend>>,
     wait_reason: Arc<dyn Fn() -> String + Send + Sync>,
     pub(crate) counter_baselines: CounterBaselines,
@@ -24,7 +24,7 @@ pub(crate) struct InstalledBackend {
     pub(crate) handlers: Handlers,
 }
 
-impl fmt::Debug for NodeSlot {
+impl fmt::Debug for BackendSlot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("NodeSlot")
             .field("is_filled", &self.installed.get().is_some())
@@ -32,7 +32,7 @@ impl fmt::Debug for NodeSlot {
     }
 }
 
-impl NodeSlot {
+impl BackendSlot {
     /// Creates an empty slot. `wait_reason` explains why startup is waiting and what an operator can do.
     pub fn empty(wait_reason: impl Fn() -> String + Send + Sync + 'static) -> Self {
         Self {
@@ -43,7 +43,7 @@ impl NodeSlot {
     }
 
     /// Installs `node` as the backend for all later calls. Does nothing if the slot is already filled.
-    pub fn fill<N: Node>(&self, node: N) {
+    pub fn install<N: Node>(&self, node: N) {
         let node = Arc::new(node);
         let handlers = N::handlers(&node);
         let _first = self.installed.set(InstalledBackend { node, handlers });
@@ -55,10 +55,10 @@ impl NodeSlot {
     }
 }
 
-impl<N: Node> From<N> for NodeSlot {
+impl<N: Node> From<N> for BackendSlot {
     fn from(node: N) -> Self {
         let slot = Self::empty(String::new);
-        slot.fill(node);
+        slot.install(node);
         slot
     }
 }

@@ -18,7 +18,10 @@ impl<N: Node> Handler<ShowStatsRequest> for N {
         call: &CallContext,
     ) -> Result<StatsReply, ApiError> {
         let selection = StatsSelection::parse(&request.words).map_err(ApiError::invalid)?;
-        let (baselines, mut stats) = (&call.slot.counter_baselines, self.stats(selection.family));
+        let (baselines, mut stats) = (
+            &call.backend_slot.counter_baselines,
+            self.stats(selection.family),
+        );
         let cleared_unix_ms = baselines.subtract(&call.caller.name, selection.family, &mut stats);
         Ok(StatsReply {
             cleared_unix_ms,
@@ -35,7 +38,7 @@ impl<N: Node> Handler<ClearStatsRequest> for N {
     ) -> Result<ClearStatsReply, ApiError> {
         let of_family = |family| self.stats(family).into_iter().map(move |it| (family, it));
         let all = MetricFamily::ALL.into_iter().flat_map(of_family).collect();
-        let baselines = &call.slot.counter_baselines;
+        let baselines = &call.backend_slot.counter_baselines;
         let counters = baselines.record(&call.caller.name, self.reply_metadata().unix_ms, all);
         Ok(ClearStatsReply {
             counters: counters as u64,

@@ -14,7 +14,7 @@ pub struct CommitParams {
     /// The revision on which the change is based. Defaults to the latest revision known to the node.
     pub base_revision: Option<Revision>,
     /// Alternative to `text`: restore the configuration from this many commits before the base.
-    pub rollback_commits: Option<u32>,
+    pub rollback_count: Option<u32>,
     /// Alternative to `text`: edit lines to apply to the base revision.
     pub edits: Vec<String>,
     /// The commit comment; may be empty.
@@ -22,7 +22,7 @@ pub struct CommitParams {
     /// If set, the commit is rolled back unless it is confirmed within this time.
     pub confirm_within: Option<Duration>,
     /// Whether to skip validation on the peer.
-    pub validate_local: bool,
+    pub skips_peer_validation: bool,
     /// Whether to only validate the configuration and report its impact.
     pub dry_run: bool,
     /// If set, the only parts of the configuration that the author may change.
@@ -35,11 +35,11 @@ impl CommitParams {
         Self {
             text: request.text,
             base_revision: request.base.map(Revision),
-            rollback_commits: request.rollback,
+            rollback_count: request.rollback,
             edits: request.edits,
             comment: request.comment,
             confirm_within: request.confirm_within_ms.map(Duration::from_millis),
-            validate_local: request.validate_local,
+            skips_peer_validation: request.validate_local,
             dry_run: request.dry_run,
             allowed_resources: author.resources.clone(),
         }

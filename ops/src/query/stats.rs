@@ -85,7 +85,7 @@ fn list_family_paths(words: &str) -> String {
 }
 
 /// Lists the words that may follow the metric name prefix `metric`: further name parts and labels.
-fn valid_next_words(family: MetricFamily, metric: &str) -> String {
+fn describe_completions(family: MetricFamily, metric: &str) -> String {
     let names: Vec<_> = family.metrics().map(Metric::display_name).collect();
     let mut next: Vec<_> = names
         .iter()
@@ -137,7 +137,7 @@ impl StatsSelection {
             let index = family.info().labels.iter().position(|it| it == label);
             let index = index.ok_or_else(|| StatsSelectionError::UnknownLabel {
                 label: label.clone(),
-                known: valid_next_words(family, &metric_prefix),
+                known: describe_completions(family, &metric_prefix),
             })?;
             let [value] = rest else {
                 let label = label.clone();

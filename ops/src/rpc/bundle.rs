@@ -38,7 +38,12 @@ impl CallContext {
             json::add_query_parameter(&request, (&name, &value), &mut fields)
                 .map_err(Status::internal)?;
         }
-        let reply = reflect::call_by_name(&self.slot, (self.caller.clone(), None), method, &fields);
+        let reply = reflect::call_by_name(
+            &self.backend_slot,
+            (self.caller.clone(), None),
+            method,
+            &fields,
+        );
         let reply = tokio::time::timeout(BUNDLE_CALL_TIMEOUT, reply).await;
         let reply = reply.map_err(|error| Status::deadline_exceeded(error.to_string()))??;
         Ok(format!("{reply:#}"))

@@ -14,16 +14,19 @@ use types::access::Caller;
 use super::execute::execute_call;
 use super::{error, relay};
 use crate::backend::authorize;
-use crate::backend::slot::NodeSlot;
+use crate::backend::slot::BackendSlot;
 
 /// Handles a gRPC call received on the Unix socket.
-pub(crate) async fn handle_socket_call(slot: NodeSlot, request: Request<Body>) -> Response<Body> {
+pub(crate) async fn handle_socket_call(
+    slot: BackendSlot,
+    request: Request<Body>,
+) -> Response<Body> {
     let response = authenticate_and_dispatch(&slot, request).await;
     response.unwrap_or_else(Status::into_http)
 }
 
 async fn authenticate_and_dispatch(
-    slot: &NodeSlot,
+    slot: &BackendSlot,
     request: Request<Body>,
 ) -> Result<Response<Body>, Status> {
     let connection = request.extensions().get::<UdsConnectInfo>();
@@ -67,7 +70,7 @@ fn command_span(request: &Request<Body>) -> tracing::Span {
 
 /// Authorizes the call of an authenticated `caller`, then executes it locally or relays it to `node`.
 pub(crate) async fn authorize_and_route(
-    slot: &NodeSlot,
+    slot: &BackendSlot,
     caller: Caller,
     node: Option<String>,
     request: Request<Body>,

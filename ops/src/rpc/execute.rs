@@ -16,14 +16,14 @@ use super::{MAX_REQUEST_BYTES, error};
 use crate::backend::context::CallContext;
 use crate::backend::handler::ErasedHandler;
 use crate::backend::ports::ApiError;
-use crate::backend::slot::NodeSlot;
+use crate::backend::slot::BackendSlot;
 
 /// Timeout in seconds for an API call that declares none. It is short, so that calls do not pile up behind a stuck
 /// subsystem.
 const DEFAULT_TIMEOUT_S: u32 = 5;
 
 pub(super) async fn execute_call(
-    slot: &NodeSlot,
+    slot: &BackendSlot,
     caller: Caller,
     request: Request<Body>,
 ) -> Result<Response<Body>, Status> {
@@ -33,7 +33,7 @@ pub(super) async fn execute_call(
     let call = CallContext {
         caller,
         node: Arc::clone(&installed.node),
-        slot: slot.clone(),
+        backend_slot: slot.clone(),
         audit_details: Arc::default(),
     };
     let disconnected = "the caller disconnected before the request completed";

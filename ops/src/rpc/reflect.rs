@@ -10,7 +10,7 @@ use types::access::Caller;
 
 use super::relay::{grpc_request, reply_body};
 use super::{dispatch, error, json};
-use crate::backend::slot::NodeSlot;
+use crate::backend::slot::BackendSlot;
 
 /// The descriptors of all gRPC methods of the operator API.
 static METHODS: LazyLock<Vec<MethodDescriptor>> = LazyLock::new(|| {
@@ -29,7 +29,7 @@ pub(crate) fn method_descriptor(name: &str) -> Result<&'static MethodDescriptor,
 
 /// Calls the gRPC method `name` with the JSON `fields` as `caller`, locally or at `node`.
 pub(crate) async fn call_by_name(
-    slot: &NodeSlot,
+    slot: &BackendSlot,
     (caller, node): (Caller, Option<String>),
     name: &str,
     fields: &Map<String, Value>,

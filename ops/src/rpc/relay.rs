@@ -10,7 +10,7 @@ use types::access::Caller;
 use super::execute::execute_call;
 use super::{MAX_REQUEST_BYTES, error};
 use crate::backend::ports::{Node, RelayedCall, RelayedReply};
-use crate::backend::slot::NodeSlot;
+use crate::backend::slot::BackendSlot;
 
 /// Maximum size of a relayed reply, half the limit on messages between members.
 const MAX_REPLY_BYTES: usize = 32 << 20;
@@ -37,7 +37,7 @@ pub(super) async fn forward_to_peer(
 
 impl RelayedCall {
     /// Executes the call locally. The relaying node has already authorized the caller.
-    pub async fn execute(self, slot: &NodeSlot) -> RelayedReply {
+    pub async fn execute(self, slot: &BackendSlot) -> RelayedReply {
         let reply = async {
             let request = grpc_request(&self.path, self.body)?;
             reply_body(execute_call(slot, self.caller, request).await?).await

@@ -19,11 +19,11 @@ use crate::backend::handler::{Handler, Handlers};
 use crate::backend::ports::{
     ApiError, Node, RelayedCall, RelayedReply, ReplyFuture, ReplyMetadata,
 };
-use crate::backend::slot::NodeSlot;
+use crate::backend::slot::BackendSlot;
 
 #[derive(Clone, Default)]
 struct FakeNode {
-    peer: Option<NodeSlot>,
+    peer: Option<BackendSlot>,
     audit_log: Arc<Mutex<Vec<String>>>,
 }
 
@@ -133,7 +133,7 @@ async fn call_method(
     method: &str,
     fields: Value,
 ) -> Result<Value, Status> {
-    let slot = NodeSlot::from(node.clone());
+    let slot = BackendSlot::from(node.clone());
     reflect::call_by_name(&slot, route, method, fields.as_object().unwrap()).await
 }
 

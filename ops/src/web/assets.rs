@@ -28,7 +28,7 @@ static UI_FILES: &[(&str, &str)] = files! {
 
 /// The number of web UI file requests that count as one call against the rate limit, because loading the page takes
 /// dozens.
-pub(super) const FILES_PER_CALL: u32 = 4;
+pub(super) const ASSET_REQUESTS_PER_API_CALL: u32 = 4;
 
 pub(super) fn is_ui_file(path: &str) -> bool {
     let name = path.strip_prefix('/');

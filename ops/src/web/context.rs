@@ -7,30 +7,30 @@ use recovery::{CloseReason, ConnectionId, Event, HubStats};
 use runtime::{Clock, MailboxSender, watch};
 use tokio::sync::oneshot;
 
-use super::port::{WebPort, WebSettings};
-use crate::backend::slot::NodeSlot;
+use super::port::{WebBackend, WebSettings};
+use crate::backend::slot::BackendSlot;
 
 /// Counts the REST calls in progress: each call holds a receiver of this channel.
 pub(super) type CallCounter = watch::Sender<()>;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct ServerStatus {
-    pub(super) driver: Option<MailboxSender<DriverMessage>>,
+    pub(super) hub_mailbox: Option<MailboxSender<DriverMessage>>,
     pub(super) hub_stats: HubStats,
-    pub(super) calls: CallCounter,
+    pub(super) calls_in_progress: CallCounter,
     pub(super) error: Option<String>,
 }
 
 /// State shared by all tasks of the HTTPS server.
 pub(super) struct ServerContext {
-    pub(super) port: Arc<dyn WebPort>,
-    pub(super) slot: NodeSlot,
+    pub(super) node_services: Arc<dyn WebBackend>,
+    pub(super) backend_slot: BackendSlot,
     pub(super) clock: Clock,
     pub(super) settings: watch::Receiver<WebSettings>,
-    pub(super) driver: MailboxSender<DriverMessage>,
+    pub(super) hub_mailbox: MailboxSender<DriverMessage>,
     /// Each open WebSocket holds a receiver of this channel, so that shutdown can wait for the last one to close.
     pub(super) open_sockets: watch::Sender<()>,
-    pub(super) calls: CallCounter,
+    pub(super) calls_in_progress: CallCounter,
 }
 
 impl ServerContext {
@@ -40,7 +40,10 @@ impl ServerContext {
 
     /// Passes `event` to the hub. Returns `None` if the driver has stopped.
     pub(super) async fn send_event(&self, event: Event) -> Option<()> {
-        self.driver.send(DriverMessage::Event(event)).await.ok()
+        self.hub_mailbox
+            .send(DriverMessage::Event(event))
+            .await
+            .ok()
     }
 }
 

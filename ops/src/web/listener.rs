@@ -13,7 +13,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use proto::AdmittedConnection;
-use recovery::{Limits, address_limit_key};
+use recovery::{Limits, per_address_limit_key};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinSet;
@@ -59,10 +59,10 @@ impl ConnectionSlot {
         limits: &Limits,
         descriptors: usize,
     ) -> Option<Self> {
-        let (network, mut taken) = (address_limit_key(address), counts.lock());
+        let (network, mut taken) = (per_address_limit_key(address), counts.lock());
         let all = descriptors
             .min(limits.max_connections + EXTRA_HTTP_CONNECTIONS + TRUSTED_CONNECTION_RESERVE);
-        let (of_all, of_one) = if limits.trusts(address) {
+        let (of_all, of_one) = if limits.is_trusted_address(address) {
             (all, all)
         } else {
             let reserve = TRUSTED_CONNECTION_RESERVE.min(all / 4);
@@ -113,7 +113,7 @@ pub(super) fn missing_address_error(address: SocketAddr) -> Option<String> {
         .then(|| format!("cannot listen on {address}: {error}"))
 }
 
-/// The listeners of [`super::WebSettings::also_listen`]; `None` where binding failed.
+/// The listeners of [`super::WebSettings::extra_listen_addresses`]; `None` where binding failed.
 #[derive(Default)]
 struct ExtraListeners(BTreeMap<SocketAddr, Option<TcpListener>>);
 
@@ -162,7 +162,7 @@ pub(super) async fn accept_loop(
             accepted = listener.accept() => accepted,
             accepted = extra.accept() => accepted,
             Ok(()) = configured.changed() => {
-                extra.sync_with(&context.settings().also_listen);
+                extra.sync_with(&context.settings().extra_listen_addresses);
                 continue;
             }
             _ = retry.tick(), if extra.has_bind_failure() => {

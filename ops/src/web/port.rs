@@ -11,7 +11,7 @@ use types::access::AuthenticatedClient;
 use crate::backend::ports::ReplyFuture;
 
 /// The node services that only the HTTPS server needs.
-pub trait WebPort: Send + Sync + 'static {
+pub trait WebBackend: Send + Sync + 'static {
     /// The current settings; `None` if the HTTPS API is disabled.
     fn settings(&self) -> Option<WebSettings>;
     /// Yields whenever [`Self::settings`] may have changed.
@@ -45,7 +45,7 @@ pub struct WebSettings {
     /// The address on which this node listens.
     pub listen: SocketAddr,
     /// Additional addresses to listen on. Changing them closes no connection.
-    pub also_listen: Vec<SocketAddr>,
+    pub extra_listen_addresses: Vec<SocketAddr>,
     /// The configuration of the WebSocket server: names, endpoints and limits.
     pub hub: HubConfig,
     /// The name of the peer node, if there is one.

@@ -68,7 +68,7 @@ async fn check_origin_and_rate(
     let allowed = request.headers().get(header::ORIGIN);
     let allowed = allowed.filter(|_| origin == Some(true)).cloned();
     let factor = if assets::is_ui_file(request.uri().path()) {
-        assets::FILES_PER_CALL
+        assets::ASSET_REQUESTS_PER_API_CALL
     } else {
         1
     };
@@ -114,7 +114,7 @@ async fn handle_login(
     State(state): State<Arc<HttpState>>,
     request: Request,
 ) -> Result<Response, ProblemDetails> {
-    let (address, port) = (client_address(&request), &state.context.port);
+    let (address, port) = (client_address(&request), &state.context.node_services);
     state.check_rate_limit(address, true, LOGINS_PER_SECOND)?;
     let fields = handler::read_json_object(request.into_body(), 4 << 10).await?;
     let [Some(user), Some(password)] = ["user", "password"]
@@ -164,5 +164,5 @@ async fn serve_prometheus(
     }
     let content_type = "text/plain; version=0.0.4; charset=utf-8";
     let headers = [(header::CONTENT_TYPE, content_type)];
-    Ok((headers, state.context.port.prometheus_text()).into_response())
+    Ok((headers, state.context.node_services.prometheus_text()).into_response())
 }

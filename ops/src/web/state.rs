@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode};
 use parking_lot::Mutex;
-use recovery::{Credential, address_limit_key};
+use recovery::{Credential, per_address_limit_key};
 use types::access::{AuthenticatedClient, Caller};
 use types::{Instant, Rate, TokenBucket};
 
@@ -24,7 +24,7 @@ pub(super) struct HttpState {
     pub(super) idempotency: IdempotencyCache,
     /// Lock that makes requests for pages at large offsets wait out their delays one at a time. The connection limit
     /// bounds the number of waiters.
-    pub(super) deep_page_lock: tokio::sync::Mutex<()>,
+    pub(super) large_offset_page_lock: tokio::sync::Mutex<()>,
     /// The rate limiters, by client address and by whether they limit logins.
     rate_limiters: Mutex<BTreeMap<(Option<IpAddr>, bool), TokenBucket>>,
     /// The unused WebSocket tickets, each with the ID of the client that obtained it and its expiry time.
@@ -36,7 +36,7 @@ impl HttpState {
         Self {
             context: Arc::clone(context),
             idempotency: IdempotencyCache::default(),
-            deep_page_lock: tokio::sync::Mutex::default(),
+            large_offset_page_lock: tokio::sync::Mutex::default(),
             rate_limiters: Mutex::default(),
             tickets: Mutex::default(),
         }
@@ -58,20 +58,23 @@ impl HttpState {
         let shown =
             header_text(request.headers(), "authorization").and_then(|value| value.split_once(' '));
         let secret = shown.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-        secret.and_then(|(_, secret)| self.context.port.authenticate_bearer(secret.trim())).ok_or_else(|| {
+        secret.and_then(|(_, secret)| self.context.node_services.authenticate_bearer(secret.trim())).ok_or_else(|| {
             let detail = "send 'Authorization: Bearer KEY' with a login token or a key from the shell command 'create api-key'";
             ProblemDetails::new(StatusCode::UNAUTHORIZED, "unauthenticated", detail)
         })
     }
 
     /// Looks up the client that owns a WebSocket `credential`. A ticket is consumed.
-    pub(super) fn redeem_credential(&self, credential: &Credential) -> Option<AuthenticatedClient> {
+    pub(super) fn authenticate_ws_credential(
+        &self,
+        credential: &Credential,
+    ) -> Option<AuthenticatedClient> {
         match credential {
-            Credential::Key(secret) => self.context.port.authenticate_bearer(secret),
+            Credential::Key(secret) => self.context.node_services.authenticate_bearer(secret),
             Credential::Ticket(ticket) => {
                 let issued = self.tickets.lock().remove(ticket);
                 let (id, _) = issued.filter(|(_, end)| self.context.clock.now() < *end)?;
-                self.context.port.client_by_id(&id)
+                self.context.node_services.client_by_id(&id)
             }
         }
     }
@@ -82,14 +85,21 @@ impl HttpState {
         is_login: bool,
         per_second: u32,
     ) -> Result<(), ProblemDetails> {
-        if !is_login && self.context.settings().hub.limits.trusts(address) {
+        if !is_login
+            && self
+                .context
+                .settings()
+                .hub
+                .limits
+                .is_trusted_address(address)
+        {
             return Ok(());
         }
         let (mut rates, now) = (self.rate_limiters.lock(), self.context.clock.now());
         if rates.len() >= MAX_TRACKED_ADDRESSES {
             rates.retain(|_, bucket| !bucket.is_full(now));
         }
-        let own = (Some(address_limit_key(address)), is_login);
+        let own = (Some(per_address_limit_key(address)), is_login);
         let key = if rates.len() < MAX_TRACKED_ADDRESSES || rates.contains_key(&own) {
             own
         } else {

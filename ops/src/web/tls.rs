@@ -20,7 +20,7 @@ use super::port::WebSettings;
 /// File name of the operator's key and certificate chain, kept in one file so that they change together.
 const OPERATOR_PEM_FILE: &str = "api.pem";
 /// How long a running node keeps a self-signed certificate outside its validity period, in case the clock is wrong.
-const REPLACEMENT_DELAY: Duration = Duration::from_mins(10);
+const INVALID_CERTIFICATE_GRACE: Duration = Duration::from_mins(10);
 
 pub(super) struct ServerCertificate {
     pub(super) acceptor: TlsAcceptor,
@@ -108,7 +108,7 @@ impl ServerCertificate {
             self.last_valid_at = now;
             return Ok(());
         }
-        if now - self.last_valid_at < REPLACEMENT_DELAY {
+        if now - self.last_valid_at < INVALID_CERTIFICATE_GRACE {
             own.restore_newest_valid(unix_s)?;
         } else {
             own.ensure_valid(unix_s)?;

@@ -9,7 +9,7 @@ use percent_encoding::percent_decode_str;
 use crate::{Collector, Endpoint, ExportOptions, Signal};
 
 /// Maximum number of headers or attributes in one `OTEL_*` variable.
-const MAX_PAIRS: usize = 128;
+const MAX_KEY_VALUE_PAIRS: usize = 128;
 
 /// The OTLP export settings from the process's `OTEL_*` environment variables.
 #[derive(Debug, Default)]
@@ -44,7 +44,8 @@ impl OtelEnvironment {
         });
         let expected = "up to 128 name=value pairs, with no name that starts with 'tandem.'";
         let attributes = reader.take_parsed("OTEL_RESOURCE_ATTRIBUTES", expected, |text| {
-            parse_pairs(text).filter(|all| !all.iter().any(|it| it.0.starts_with("tandem.")))
+            parse_key_value_pairs(text)
+                .filter(|all| !all.iter().any(|it| it.0.starts_with("tandem.")))
         });
         let mut attributes = attributes.unwrap_or_default();
         let service = reader.take_text("OTEL_SERVICE_NAME");
@@ -163,14 +164,14 @@ fn parse_endpoint_url(text: &str) -> Option<String> {
 
 fn parse_headers(text: &str) -> Option<hyper::HeaderMap> {
     let mut options = ExportOptions::default();
-    for (name, value) in parse_pairs(text)? {
+    for (name, value) in parse_key_value_pairs(text)? {
         options.add_header(&name, &value)?;
     }
     Some(options.headers)
 }
 
 /// Parses `name=value,…` with percent-encoding.
-fn parse_pairs(text: &str) -> Option<Vec<(String, String)>> {
+fn parse_key_value_pairs(text: &str) -> Option<Vec<(String, String)>> {
     let decode = |text: &str| {
         let decoded = percent_decode_str(text.trim()).decode_utf8().ok()?;
         Some(decoded.into_owned())
@@ -180,7 +181,7 @@ fn parse_pairs(text: &str) -> Option<Vec<(String, String)>> {
         Some((decode(name).filter(|it| !it.is_empty())?, decode(value)?))
     });
     let pairs: Option<Vec<_>> = pairs.collect();
-    pairs.filter(|all| all.len() <= MAX_PAIRS)
+    pairs.filter(|all| all.len() <= MAX_KEY_VALUE_PAIRS)
 }
 
 #[cfg(test)]
@@ -270,7 +271,10 @@ mod tests {
                 assert!(collector.url.parse::<Uri>().is_ok(), "{text}");
             }
             let encoded = format!("a={}", utf8_percent_encode(&text, NON_ALPHANUMERIC));
-            assert_eq!(parse_pairs(&encoded), Some(vec![("a".to_owned(), text)]));
+            assert_eq!(
+                parse_key_value_pairs(&encoded),
+                Some(vec![("a".to_owned(), text)])
+            );
         }
     }
 }

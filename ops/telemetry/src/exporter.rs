@@ -71,7 +71,7 @@ impl Exporter {
     }
 
     /// Whether `signal` has a collector.
-    pub fn exports(&self, signal: Signal) -> bool {
+    pub fn has_collector_for(&self, signal: Signal) -> bool {
         self.0.collectors.get().contains_key(&signal)
     }
 
@@ -131,7 +131,7 @@ impl Exporter {
     }
 
     /// The exporter's own metrics, named as in the OpenTelemetry semantic conventions.
-    pub fn own_metrics(&self) -> Vec<Measurement> {
+    pub fn exporter_metrics(&self) -> Vec<Measurement> {
         let [spans, logs, points] = Signal::ALL.map(|signal| self.counts(signal));
         let mut all = vec![
             kinds::EXPORT_DURATION.measurement(&[], self.0.state.lock().request_durations),
@@ -166,7 +166,7 @@ impl Exporter {
         let mut collectors = self.0.collectors.subscribe();
         loop {
             let [traces, logs, metrics] =
-                Signal::ALL.map(|it| Box::pin(self.run_signal(it, clock)));
+                Signal::ALL.map(|it| Box::pin(self.run_export_loop(it, clock)));
             // Cancel safe: an unanswered request returns to the queue. New settings end any backoff.
             tokio::select! {
                 biased;
@@ -188,10 +188,10 @@ impl Exporter {
         tokio::join!(traces, logs, metrics);
     }
 
-    async fn run_signal(&self, signal: Signal, clock: Clock) {
+    async fn run_export_loop(&self, signal: Signal, clock: Clock) {
         loop {
-            self.await_queued(signal, 1).await;
-            let full = self.await_queued(signal, TARGET_REQUEST_BYTES);
+            self.wait_for_queued_bytes(signal, 1).await;
+            let full = self.wait_for_queued_bytes(signal, TARGET_REQUEST_BYTES);
             let _timed_out = tokio::time::timeout(BATCH_DELAY, full).await;
             // A request holds data of one priority.
             for _ in 0..ExportPriority::COUNT {
@@ -210,7 +210,7 @@ impl Exporter {
         }
     }
 
-    async fn await_queued(&self, signal: Signal, bytes: usize) {
+    async fn wait_for_queued_bytes(&self, signal: Signal, bytes: usize) {
         loop {
             let pushed = self.0.data_queued.notified();
             if self.counts(signal).queue_bytes >= bytes {
@@ -299,7 +299,7 @@ impl Exporter {
         priority: ExportPriority,
         encode: impl FnOnce(&Resource) -> (usize, Vec<u8>),
     ) {
-        if !self.exports(signal) {
+        if !self.has_collector_for(signal) {
             return;
         }
         let resource = Arc::clone(&self.0.state.lock().resource);
@@ -325,7 +325,7 @@ impl Drop for InFlightExport<'_> {
     fn drop(&mut self) {
         let mut state = self.exporter.0.state.lock();
         state.queue.put_back(std::mem::take(&mut self.items));
-        if !self.exporter.exports(self.signal) {
+        if !self.exporter.has_collector_for(self.signal) {
             state.queue.clear(self.signal);
         }
     }

@@ -145,7 +145,7 @@ impl InstrumentDef {
 
     /// Creates a series for each of `states` under the attribute `name`: 1 for the `present` state and 0 for the
     /// others. An unlisted state is added, so that the sum is always 1.
-    pub fn one_hot(
+    pub fn one_hot_measurements(
         &'static self,
         attributes: &[(&'static str, &str)],
         (name, states): (&'static str, &[&str]),
@@ -198,7 +198,7 @@ impl MetricAccumulator {
     }
 
     /// The current values of all series.
-    pub fn measures(&self) -> Vec<Measurement> {
+    pub fn measurements(&self) -> Vec<Measurement> {
         let all = self.0.lock();
         let measures = all.iter().map(|((kind, attributes), value)| Measurement {
             kind,
@@ -225,7 +225,8 @@ mod tests {
             ("No-Quorum", &[0.0, 1.0][..]),
             ("unheard-of", &[0.0, 0.0, 1.0]),
         ] {
-            let series = VERDICT.one_hot(&[], ("state", &["protected", "no_quorum"]), present);
+            let series =
+                VERDICT.one_hot_measurements(&[], ("state", &["protected", "no_quorum"]), present);
             let expected = values.iter().copied().map(SeriesValue::Number);
             assert!(
                 series.into_iter().map(|it| it.value).eq(expected),
@@ -244,7 +245,7 @@ mod tests {
                 Duration::ZERO,
             );
         }
-        let all = tally.measures();
+        let all = tally.measurements();
         assert_eq!(all.len(), MAX_SERIES);
         assert!(matches!(&all[0].value, SeriesValue::Histogram(it) if it.counts[0] == 2));
     }
@@ -256,7 +257,7 @@ mod tests {
             tally.add(&COMMITS, &[], amount);
             tally.add(&WS_REPLAYED_MESSAGES, &[], amount);
         }
-        let all = tally.measures();
+        let all = tally.measurements();
         assert_eq!(all[0].value, SeriesValue::Number(20_007.0));
         assert!(
             matches!(&all[1].value, SeriesValue::Histogram(it) if it.counts == [1, 0, 1, 1, 0, 0, 0, 0, 0, 1])

@@ -50,7 +50,7 @@ pub struct Instrument {
 /// Registry paths that are not exported, because they are sums of others or a [kind](crate::kinds) exports the same
 /// data with more attributes.
 #[rustfmt::skip]
-const EXPORTED_ELSEWHERE: &[&str] = &[
+const REDUNDANT_METRIC_PATHS: &[&str] = &[
     "process/thread/cpu/usage", "aggregate-session/node/session-count", "aggregate-session/node/session-modified",
     "session-sync/lag", "ha/failover/count", "ha/raft/leader", "ha/raft/proposals", "ha/link/bytes", "ha/link/rtt",
     "vrrp/active", "vrrp/transitions", "vrrp/advertisements-sent", "vrrp/advertisements-received", "vrrp/invalid",
@@ -138,7 +138,7 @@ const INSTRUMENT_MAPPINGS: &[(&str, &str, &str, &str)] = &[
 ];
 
 /// The units of gauges whose series can be summed.
-const ADDITIVE_UNITS: [&str; 8] = [
+const SUMMABLE_GAUGE_UNITS: [&str; 8] = [
     "bytes",
     "changes",
     "connections",
@@ -153,7 +153,7 @@ impl Instrument {
     /// The instrument of `metric`; `None` if other instruments export its data.
     pub fn for_metric(metric: Metric) -> Option<Self> {
         let path = format!("{}/{}", metric.family.info().path, metric.info.name);
-        if EXPORTED_ELSEWHERE.contains(&path.as_str()) {
+        if REDUNDANT_METRIC_PATHS.contains(&path.as_str()) {
             return None;
         }
         let listed = INSTRUMENT_MAPPINGS.iter().find(|it| it.0 == path);
@@ -163,7 +163,7 @@ impl Instrument {
         };
         let (usual, divisor) = base_unit(metric.info.unit);
         let is_amount =
-            path != "ha/raft/snapshot-bytes" && ADDITIVE_UNITS.contains(&metric.info.unit);
+            path != "ha/raft/snapshot-bytes" && SUMMABLE_GAUGE_UNITS.contains(&metric.info.unit);
         let unit = if unit.is_empty() { &usual } else { unit };
         Some(Self {
             name,
@@ -283,7 +283,7 @@ mod tests {
         for path in INSTRUMENT_MAPPINGS
             .iter()
             .map(|(path, ..)| path)
-            .chain(EXPORTED_ELSEWHERE)
+            .chain(REDUNDANT_METRIC_PATHS)
         {
             assert!(Metric::find(path).is_some(), "{path}");
         }

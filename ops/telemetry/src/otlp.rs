@@ -106,14 +106,14 @@ fn to_key_values<'a, V: Into<AttributeValue>>(
 /// `tandem.ha.verdict`.
 fn scope_for_name(name: &str) -> InstrumentationScope {
     InstrumentationScope {
-        name: format!("tandem.{}", scope_suffix(name)),
+        name: format!("tandem.{}", scope_name_suffix(name)),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         ..Default::default()
     }
 }
 
 /// The first component of `name` after `tandem.`. Gives `http` for an HTTP span, whose name is a method and a route.
-fn scope_suffix(name: &str) -> &str {
+fn scope_name_suffix(name: &str) -> &str {
     let name = name.strip_prefix("tandem.").unwrap_or(name);
     if name.contains(' ') {
         "http"
@@ -150,7 +150,7 @@ impl Resource {
     pub(crate) fn encode_records(&self, records: impl Iterator<Item = EventRecord>) -> Vec<u8> {
         let mut families = BTreeMap::<_, Vec<_>>::new();
         for record in records {
-            let all = families.entry(scope_suffix(record.name)).or_default();
+            let all = families.entry(scope_name_suffix(record.name)).or_default();
             all.push(log_record(record));
         }
         let families = families.into_iter();
@@ -180,7 +180,7 @@ impl Resource {
             count += points.len();
             let time = self.started_unix_ns..unix_ns;
             let data = to_metric_data(instrument.instrument_type, points, time);
-            let all = families.entry(scope_suffix(&instrument.name).to_owned());
+            let all = families.entry(scope_name_suffix(&instrument.name).to_owned());
             all.or_default().push(metrics::Metric {
                 name: instrument.name,
                 description,

@@ -16,22 +16,22 @@ pub const PROPAGATOR: Propagator = Propagator {
     attach: attach_trace_context,
 };
 
-/// The value of [`TraceContext::commit`], stored in an OpenTelemetry context so that child contexts inherit it.
-struct CommitContextValue(String);
+/// The value of [`TraceContext::commit_traceparent`], stored in an OpenTelemetry context so that child contexts inherit it.
+struct CommitTraceAttribute(String);
 
 fn current_trace_context() -> Option<TraceContext> {
     let (context, mut headers) = (Context::current(), HashMap::<String, String>::new());
     TraceContextPropagator::new().inject_context(&context, &mut headers);
-    let commit = context.get::<CommitContextValue>().map(|it| it.0.clone());
+    let commit = context.get::<CommitTraceAttribute>().map(|it| it.0.clone());
     Some(TraceContext {
         parent: headers.remove(TRACEPARENT_HEADER)?,
-        commit: commit.unwrap_or_default(),
+        commit_traceparent: commit.unwrap_or_default(),
     })
 }
 
 fn attach_trace_context(trace: &TraceContext) -> Box<dyn Any> {
     let headers = HashMap::from([(TRACEPARENT_HEADER.to_owned(), trace.parent.clone())]);
     let context = TraceContextPropagator::new().extract_with_context(&Context::new(), &headers);
-    let commit = CommitContextValue(trace.commit.clone());
+    let commit = CommitTraceAttribute(trace.commit_traceparent.clone());
     Box::new(context.with_value(commit).attach())
 }

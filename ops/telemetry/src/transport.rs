@@ -22,7 +22,7 @@ const MAX_RESPONSE_BYTES: usize = 64 << 10;
 const MAX_MESSAGE_CHARS: usize = 300;
 /// Minimum length of a header word that is masked as a secret in error messages. Masking shorter words would garble
 /// them.
-const MIN_SECRET_BYTES: usize = 4;
+const MIN_MASKED_SECRET_BYTES: usize = 4;
 
 type TransportError = Box<dyn Error + Send + Sync>;
 
@@ -48,7 +48,7 @@ impl Collector {
         let values = self.headers.values().filter_map(|it| it.to_str().ok());
         let secrets = values
             .flat_map(str::split_whitespace)
-            .filter(|it| it.len() >= MIN_SECRET_BYTES);
+            .filter(|it| it.len() >= MIN_MASKED_SECRET_BYTES);
         let masked = secrets.fold(message.replace(char::is_control, " "), |text, secret| {
             text.replace(secret, "***")
         });

@@ -60,7 +60,7 @@ pub(super) fn ha_reply() -> HaReply {
         epoch: "8.2".to_owned(),
         ready: false,
         reasons: vec!["the peer is silent on every HA link".to_owned()],
-        peer: Some(silent_peer()),
+        peer: Some(unresponsive_peer()),
         leaders: Some(Leaders {
             control: Some("b".to_owned()),
             state: None,
@@ -272,7 +272,7 @@ pub(super) fn sample_session(id: u128, port: u16) -> SessionRecord {
     }
 }
 
-fn silent_peer() -> HaPeer {
+fn unresponsive_peer() -> HaPeer {
     HaPeer {
         name: "a".to_owned(),
         role: Some("active".to_owned()),

@@ -29,7 +29,7 @@ pub struct Bootstrap {
     /// The name of the router that this process belongs to.
     pub router: Name,
     /// This process's own member ID in `members`.
-    pub local: NodeId,
+    pub local_id: NodeId,
     /// All members of the cluster, including this process, ordered by ID.
     pub members: Vec<Member>,
     /// The version of the cluster's member list that `members` reflects; the default for a hand-written list.
@@ -45,23 +45,23 @@ pub struct Bootstrap {
     /// The dnsmasq executable.
     pub dnsmasq_program: PathBuf,
     /// The Linux devices on which the node sends no link hellos or host probes.
-    pub unchecked_devices: Vec<String>,
+    pub devices_without_link_checks: Vec<String>,
     /// The HA links on which heartbeats travel to the peer; empty on the witness and on a single node.
     pub ha_links: Vec<HaLink>,
     /// Programs that run after a role change, in this order.
     pub hooks: Vec<Hook>,
     /// The cluster's policy when it has no quorum.
-    pub without_quorum: WithoutQuorum,
+    pub without_quorum: WithoutQuorumPolicy,
     /// How members authenticate each other.
     pub security: Security,
     /// The storage engine for the control group's data.
     pub store: StoreChoice,
     /// Which kind of socket the data plane uses to send and receive packets.
-    pub port: PortChoice,
+    pub socket_kind: SocketKindChoice,
     /// Whether established sessions may be forwarded by XDP or TC.
     pub fast_path: FastPathChoice,
     /// The maximum number of session changes that may wait for replication; `None` for the default.
-    pub replication_queue: Option<u32>,
+    pub replication_queue_len: Option<u32>,
     /// The round-trip time to the most distant member, in milliseconds; 0 for members at one site.
     pub rtt_ms: u32,
     /// The control group's Raft election timeout; `None` for the default. A leader's lease lasts twice this time, and
@@ -72,7 +72,9 @@ pub struct Bootstrap {
 impl Bootstrap {
     /// This process's own entry in `members`.
     pub fn local_member(&self) -> Option<&Member> {
-        self.members.iter().find(|member| member.id == self.local)
+        self.members
+            .iter()
+            .find(|member| member.id == self.local_id)
     }
 
     /// Resolves all relative paths against `directory`, which contains the `node.toml` file.
@@ -115,7 +117,7 @@ impl Bootstrap {
     pub fn peer(&self) -> Option<&Member> {
         self.members
             .iter()
-            .find(|member| member.kind == MemberKind::Node && member.id != self.local)
+            .find(|member| member.kind == MemberKind::Node && member.id != self.local_id)
     }
 }
 
@@ -158,7 +160,7 @@ pub struct HaLink {
 
 /// The policy of a pair that has lost quorum. It applies only without a witness.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum WithoutQuorum {
+pub enum WithoutQuorumPolicy {
     /// The configuration is read-only until the peer is back, or an operator confirms that it is off.
     Freeze,
     /// A node forces quorum and continues alone once all evidence shows that its peer is down.
@@ -218,7 +220,7 @@ pub enum FastPathChoice {
 
 /// The kind of socket that the data plane uses to send and receive packets.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum PortChoice {
+pub enum SocketKindChoice {
     /// Raw packet sockets, with many frames per system call.
     #[default]
     Raw,

@@ -14,7 +14,7 @@ use crate::text::excerpt;
 use entries::Entries;
 
 /// Lists up to this length are searched without an index. Most have one element.
-const MAX_UNINDEXED_LEN: usize = 8;
+const MAX_LINEAR_SEARCH_LEN: usize = 8;
 
 /// A parsed configuration that has not been validated.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -116,7 +116,7 @@ impl Eq for LeafValues {}
 impl LeafValues {
     fn put(&mut self, word: LocatedText) -> PutOutcome {
         if self.leaf.is_list() {
-            if self.index.is_empty() && self.words.len() >= MAX_UNINDEXED_LEN {
+            if self.index.is_empty() && self.words.len() >= MAX_LINEAR_SEARCH_LEN {
                 self.index.extend(self.words.iter().cloned());
             }
             let is_new = if self.index.is_empty() {
@@ -301,7 +301,7 @@ impl Block {
     }
 
     /// The text of each explicitly set value of `leaf`.
-    pub(crate) fn texts(&self, leaf: &'static Leaf) -> impl Iterator<Item = &str> {
+    pub(crate) fn value_texts(&self, leaf: &'static Leaf) -> impl Iterator<Item = &str> {
         self.leaf_values(leaf).map(|word| word.text.as_str())
     }
 
@@ -311,7 +311,7 @@ impl Block {
     }
 
     /// The text ` (line N)` for a message that refers to `leaf` of this block; empty if the line is unknown.
-    pub(crate) fn line_suffix(&self, leaf: &'static Leaf) -> String {
+    pub(crate) fn line_number_note(&self, leaf: &'static Leaf) -> String {
         let at = self.first_value(leaf).map_or(self.at, |word| word.at);
         at.map_or_else(String::new, |at| format!(" (line {})", at.line))
     }

@@ -6,12 +6,15 @@ use crate::candidate::{Block, Candidate};
 
 impl Candidate {
     /// The path of the first setting that is newer than `version`, and the version that it needs.
-    pub fn first_newer_setting(&self, version: ClusterVersion) -> Option<(String, ClusterVersion)> {
+    pub fn first_setting_newer_than(
+        &self,
+        version: ClusterVersion,
+    ) -> Option<(String, ClusterVersion)> {
         if version >= ClusterVersion::NEWEST {
             return None;
         }
         find_newer_setting(&self.config, version).or_else(|| {
-            self.required_by_rules()
+            self.version_required_by_rules()
                 .filter(|(_, required)| *required > version)
         })
     }
@@ -19,12 +22,12 @@ impl Candidate {
 
 /// Returns the configuration text to store in a cluster at `version`. That is `text` itself, unless it is too long or
 /// has spellings that an older member cannot read; then it is rendered again, without its comments.
-pub fn text_to_store(text: String, version: ClusterVersion) -> String {
+pub fn text_for_cluster_version(text: String, version: ClusterVersion) -> String {
     let fits = text.len() <= types::MAX_CONFIGURATION_BYTES;
     if fits && version >= ClusterVersion::V16 {
         return text;
     }
-    let (candidate, findings, is_respelled) = crate::grammar::parse_with_spelling(&text);
+    let (candidate, findings, is_respelled) = crate::grammar::parse_and_detect_aliases(&text);
     if findings.has_error() || fits && !is_respelled {
         text
     } else {
@@ -65,19 +68,25 @@ mod tests {
     #[test]
     fn setting_requires_its_cluster_version_only_if_it_is_used() {
         let mut candidate = crate::parse(include_str!("../examples/site.conf")).unwrap();
-        assert_eq!(candidate.first_newer_setting(ClusterVersion::V13), None);
+        assert_eq!(
+            candidate.first_setting_newer_than(ClusterVersion::V13),
+            None
+        );
         candidate.config.child_or_insert(&V14_BRANCH, &[], None);
         assert_eq!(
-            candidate.first_newer_setting(ClusterVersion::V13),
+            candidate.first_setting_newer_than(ClusterVersion::V13),
             Some(("feature".to_owned(), V14_BRANCH.since))
         );
-        assert_eq!(candidate.first_newer_setting(ClusterVersion::V14), None);
+        assert_eq!(
+            candidate.first_setting_newer_than(ClusterVersion::V14),
+            None
+        );
         candidate
             .config
             .child_or_insert(&V14_BRANCH, &[], None)
             .put(&V15_LEAF, "on".into());
         assert_eq!(
-            candidate.first_newer_setting(ClusterVersion::V14),
+            candidate.first_setting_newer_than(ClusterVersion::V14),
             Some(("feature knob".to_owned(), V15_LEAF.since))
         );
     }

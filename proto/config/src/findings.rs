@@ -65,7 +65,7 @@ impl DuplicateFilter {
 
 impl Findings {
     /// Records that `copy` was derived from `original`, so that a problem of both is reported once.
-    pub(crate) fn record_copy(&mut self, original: &Block, copy: &Block) {
+    pub(crate) fn record_derived_block(&mut self, original: &Block, copy: &Block) {
         self.copies
             .originals
             .insert(copy.path.clone(), original.path.clone());
@@ -84,7 +84,7 @@ impl Findings {
         }
     }
 
-    pub(crate) fn into_requirement(self) -> Option<(String, ClusterVersion)> {
+    pub(crate) fn into_required_version(self) -> Option<(String, ClusterVersion)> {
         self.required_version
     }
 
@@ -97,12 +97,12 @@ impl Findings {
     }
 
     pub(crate) fn error(&mut self, problem: Problem) {
-        self.error_with(|| problem);
+        self.error_lazy(|| problem);
     }
 
     /// Records an error that is built only if it will be listed, for messages that are expensive, such as spelling
     /// suggestions.
-    pub(crate) fn error_with(&mut self, problem: impl FnOnce() -> Problem) {
+    pub(crate) fn error_lazy(&mut self, problem: impl FnOnce() -> Problem) {
         if self.is_lenient {
             self.warning(problem());
         } else {
@@ -138,7 +138,7 @@ mod tests {
         let mut findings = Findings::default();
         let mut made = 0;
         for _ in 0..Problems::MAX_LISTED + 7 {
-            findings.error_with(|| {
+            findings.error_lazy(|| {
                 made += 1;
                 sample_problem()
             });

@@ -61,7 +61,10 @@ const fn is_array(item: Item) -> bool {
 fn block_to_json(block: &Block) -> Value {
     let member = |item: Item| {
         let mut all: Vec<_> = match item {
-            Item::Leaf(leaf) => block.texts(leaf).map(|it| leaf_to_json(leaf, it)).collect(),
+            Item::Leaf(leaf) => block
+                .value_texts(leaf)
+                .map(|it| leaf_to_json(leaf, it))
+                .collect(),
             Item::Branch(branch) => block.blocks(branch).map(block_to_json).collect(),
         };
         let value = if is_array(item) && !all.is_empty() {

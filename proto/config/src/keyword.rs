@@ -1,6 +1,6 @@
 //! Maps the keywords of enumerated leaves to Rust values.
 
-use crate::bootstrap::{FastPathChoice, MemberKind, PortChoice, StoreChoice};
+use crate::bootstrap::{FastPathChoice, MemberKind, SocketKindChoice, StoreChoice};
 use crate::valid::{
     NetworkType, OspfVersion, Permission, Resiliency, RestartMode, RevertPolicy, RouteSource,
     RoutingPlacement, Scope, SourceNat, TransportProtocol, TransportStateEnforcement,
@@ -143,7 +143,7 @@ impl Keyword for ProcessorMode {
     const WORDS: &[(&str, Self)] = &[("automatic", Self::Automatic), ("manual", Self::Manual)];
 }
 
-impl Keyword for crate::valid::ForwardFlooded {
+impl Keyword for crate::valid::StandbyFloodForwarding {
     const WORDS: &[(&str, Self)] = &[
         ("never", Self::Never),
         ("suspect", Self::Suspect),
@@ -227,7 +227,7 @@ impl Keyword for FastPathChoice {
     ];
 }
 
-impl Keyword for PortChoice {
+impl Keyword for SocketKindChoice {
     const WORDS: &[(&str, Self)] = &[("raw", Self::Raw), ("pnet", Self::Pnet)];
 }
 

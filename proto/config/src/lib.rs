@@ -28,7 +28,7 @@ mod value;
 
 pub use bootstrap::Bootstrap;
 pub use candidate::Candidate;
-pub use compatibility::text_to_store;
+pub use compatibility::text_for_cluster_version;
 pub use grammar::{parse, quote, render, split_tokens};
 pub use problem::{Position, Problem, Problems, Severity};
 pub use text::closest_match;

@@ -89,7 +89,7 @@ impl Problems {
 
     /// Adds `more` errors and warnings, which a later check has found.
     #[must_use]
-    pub fn with(mut self, more: Vec<Problem>) -> Self {
+    pub fn with_problems(mut self, more: Vec<Problem>) -> Self {
         let errors = more.iter().filter(|problem| problem.is_error()).count();
         let warnings = more.len() - errors;
         self.listed.extend(more);
@@ -126,7 +126,7 @@ impl Problems {
 /// Builds the list and the counts from a complete set of problems.
 impl From<Vec<Problem>> for Problems {
     fn from(all: Vec<Problem>) -> Self {
-        Self::new(Vec::new(), 0, 0).with(all)
+        Self::new(Vec::new(), 0, 0).with_problems(all)
     }
 }
 

@@ -34,7 +34,7 @@ impl Candidate {
 
     /// Returns a copy with each mask replaced by a well-formed dummy value; see [`fill_placeholders`].
     #[must_use]
-    pub fn with_placeholders(&self) -> Self {
+    pub fn with_dummy_secrets(&self) -> Self {
         self.map_secrets(|found| (found.word.text == SECRET_MASK).then(|| dummy_secret(found.leaf)))
     }
 
@@ -53,7 +53,7 @@ impl Candidate {
 }
 
 /// Returns `text` with each secret replaced by the mask.
-pub fn hide(text: &str) -> String {
+pub fn mask_secrets(text: &str) -> String {
     if !may_contain_secret(text) {
         return text.to_owned();
     }
@@ -70,12 +70,12 @@ pub fn hide(text: &str) -> String {
         (is_secret_keyword(leaf) && values.contains(value)).then(|| SECRET_MASK.to_owned())
     });
     let lines = live.split_inclusive('\n');
-    lines.map(hide_in_comment).collect()
+    lines.map(mask_secret_in_comment).collect()
 }
 
 /// Masks the rest of a comment after the name of a secret leaf, since it may be a commented-out secret. The result
 /// never depends on a secret's value; otherwise a user who can commit comments could test thousands of guesses at once.
-fn hide_in_comment(line: &str) -> String {
+fn mask_secret_in_comment(line: &str) -> String {
     if !line.contains('#') {
         return line.to_owned();
     }
@@ -98,7 +98,7 @@ fn hide_in_comment(line: &str) -> String {
 
 /// Replaces each mask in `text` with the secret at the same path in `from`. A mask without such a secret stays, and
 /// fails validation.
-pub fn restore(text: &str, from: &str) -> String {
+pub fn unmask_secrets(text: &str, from: &str) -> String {
     if !text.contains(SECRET_MASK) {
         return text.to_owned();
     }
@@ -225,7 +225,7 @@ mod tests {
     fn every_occurrence_of_a_secret_is_masked_and_other_text_is_kept() {
         let hidden = "# ours\nconfig authority security s key 1 secret  (hidden)\n\
             config authority security s key 1 secret (hidden)\nconfig authority tenant secret\n";
-        assert_eq!(hide(CONFIG_WITH_SECRETS), hidden);
+        assert_eq!(mask_secrets(CONFIG_WITH_SECRETS), hidden);
     }
 
     #[test]
@@ -234,8 +234,8 @@ mod tests {
         let former = "# # was: key 2 secret \"öld one\" (May)\n#auth-password\tx\n";
         let hidden = "# # was: key 2 secret (hidden)\n#auth-password\t(hidden)\n";
         assert_eq!(
-            hide(&[CONFIG_WITH_SECRETS, kept, former].concat()),
-            hide(CONFIG_WITH_SECRETS) + kept + hidden
+            mask_secrets(&[CONFIG_WITH_SECRETS, kept, former].concat()),
+            mask_secrets(CONFIG_WITH_SECRETS) + kept + hidden
         );
     }
 
@@ -243,7 +243,7 @@ mod tests {
     fn mask_is_restored_only_from_the_secret_at_the_same_path() {
         let text = "config authority security s key 1 secret (hidden)\nconfig authority security s key 2 secret (hidden)\n";
         assert_eq!(
-            restore(text, CONFIG_WITH_SECRETS),
+            unmask_secrets(text, CONFIG_WITH_SECRETS),
             text.replacen(SECRET_MASK, "one#1", 1)
         );
         assert!(Kind::Password.check(SECRET_MASK).is_err());

@@ -25,7 +25,7 @@ pub(crate) struct KeySuffix {
 
 impl Branch {
     /// Splits a port range, or an interface address with a prefix length.
-    pub(crate) fn split_key<'a>(&self, text: &'a str) -> Option<(&'a str, KeySuffix)> {
+    pub(crate) fn split_key_suffix<'a>(&self, text: &'a str) -> Option<(&'a str, KeySuffix)> {
         let own = *self.keys.first()?;
         let forms = [
             (&START_PORT, '-', &END_PORT),

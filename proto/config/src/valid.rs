@@ -35,19 +35,19 @@ pub use authority::{
 pub use dhcp::{Dhcp, DhcpAssignment, DhcpHost, DhcpOptions, DhcpPool, DhcpRelay, DhcpServer};
 pub use firewall::{
     AddressSet, Addresses, Assertion, AssertionExpectation, Firewall, FirewallRule, FlowConditions,
-    IcmpType, IpProtocol, PortSet, Ports, RateScope, RuleAction, Term,
+    IcmpType, IpProtocol, Negatable, PortSet, Ports, RateScope, RuleAction,
 };
 pub use host_service::{HostService, HostServiceType};
 pub use interface::{Address, DeviceInterface, NetworkInterface, Vrrp};
 pub use lease::LeasedAddress;
-pub use monitoring::{MatchType, Monitoring, RetainedProfile, Shelf};
-pub use multicast::{MembershipInterface, Pim, PimInterface, is_group_range};
+pub use monitoring::{AlarmShelf, MatchType, MetricsRetentionProfile, Monitoring};
+pub use multicast::{MembershipInterface, Pim, PimInterface, is_multicast_prefix};
 pub use nat::{BidirectionalNat, NatPool, PoolEntry, PoolType};
 pub use peer::{Adjacency, PathLimits, PathPolicy, Resiliency, Secret, Security, SessionRecovery};
 pub use router::{
-    Bfd, Condition, Delivery, ForwardFlooded, Member, NextHop, Node, NodeInterface,
-    RedundancyGroup, Revert, RevertPolicy, Router, ServiceRoute, SessionProcessors, StaticRoute,
-    StaticTarget, TrackedHost,
+    Bfd, ForwardingMethod, Member, NextHop, Node, NodeInterface, RedundancyGroup, RevertPolicy,
+    RevertSettings, Router, ServiceRoute, SessionProcessors, StandbyFloodForwarding, StaticRoute,
+    StaticTarget, TrackedCondition, TrackedHost,
 };
 pub use router_advertisement::{RouterAdvertisement, RouterPreference};
 pub use service_path::{FailureTrigger, ProbeProfile, Reachability, RouteOptions};

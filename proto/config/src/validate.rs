@@ -59,7 +59,7 @@ pub fn check(text: &str) -> Result<Valid, Vec<Problem>> {
 pub fn examine(text: &str) -> (Option<Valid>, Problems) {
     let (candidate, mut findings) = crate::grammar::parse_lenient(text);
     if !findings.has_error() {
-        return candidate.examine(Findings::default());
+        return candidate.validate_with_findings(Findings::default());
     }
     wellformed::check_well_formed(&candidate.config, &mut |problem| {
         // An item that seems to be missing may be on a line that failed to parse.
@@ -73,28 +73,28 @@ pub fn examine(text: &str) -> (Option<Valid>, Problems) {
 /// Reads a committed configuration. Violated rules are only warnings, because the text passed the rules of the
 /// build that committed it. Fails only if the text cannot be parsed or a value cannot be represented.
 pub fn load(text: &str) -> Result<Valid, Vec<Problem>> {
-    let (valid, problems) = crate::parse(text)?.examine(Findings::lenient());
+    let (valid, problems) = crate::parse(text)?.validate_with_findings(Findings::lenient());
     valid.ok_or_else(|| problems.into_listed())
 }
 
 impl Candidate {
     /// Validates the candidate. On failure, returns all errors and warnings in file order.
     pub fn validate(&self) -> Result<Valid, Vec<Problem>> {
-        let (valid, problems) = self.examine(Findings::default());
+        let (valid, problems) = self.validate_with_findings(Findings::default());
         valid.ok_or_else(|| problems.into_listed())
     }
 
     /// The newest cluster version that a validation rule requires for this configuration, and the setting that causes
     /// it.
-    pub(crate) fn required_by_rules(&self) -> Option<(String, ClusterVersion)> {
+    pub(crate) fn version_required_by_rules(&self) -> Option<(String, ClusterVersion)> {
         let mut findings = Findings::default();
         let config = expand::with_derived_settings(&self.config, &mut findings);
         let authority = config.block(&AUTHORITY)?;
         check_rules(authority, &view::router_views(authority), &mut findings);
-        findings.into_requirement()
+        findings.into_required_version()
     }
 
-    fn examine(&self, mut findings: Findings) -> (Option<Valid>, Problems) {
+    fn validate_with_findings(&self, mut findings: Findings) -> (Option<Valid>, Problems) {
         let config = expand::with_derived_settings(&self.config, &mut findings);
         wellformed::check_well_formed(&config, &mut |problem| findings.error(problem));
         let Some(authority) = config.block(&AUTHORITY) else {

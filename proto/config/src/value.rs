@@ -15,7 +15,7 @@ use crate::schema::kind::term::ParseCondition;
 use crate::schema::{Branch, InvalidValue, Kind, Leaf, Presence};
 use crate::secrets::mask_if_secret;
 use crate::text::{self, excerpt};
-use crate::valid::{Addresses, Ports, Source, Term};
+use crate::valid::{Addresses, Negatable, Ports, Source};
 
 /// The maximum number of known names searched for a spelling suggestion, to bound the time per error.
 const MAX_SUGGESTION_CANDIDATES: usize = 1_000;
@@ -81,7 +81,7 @@ impl Block {
 
     /// The child `container`, or `self` if it is absent. `self` has none of the container's leaves, so reading them
     /// yields their defaults.
-    pub(crate) fn within(&self, container: &'static Branch) -> &Self {
+    pub(crate) fn child_or_self(&self, container: &'static Branch) -> &Self {
         self.block(container).unwrap_or(self)
     }
 
@@ -93,16 +93,16 @@ impl Block {
 
     /// The value of `leaf` for use in validation rules; `None` if it is missing or invalid, which is reported
     /// elsewhere.
-    pub(crate) fn peek<T: Value>(&self, leaf: &'static Leaf) -> Option<T> {
+    pub(crate) fn get_if_valid<T: Value>(&self, leaf: &'static Leaf) -> Option<T> {
         self.find(leaf).ok().flatten()
     }
 
     pub(crate) fn is_true(&self, flag: &'static Leaf) -> bool {
-        self.peek(flag) == Some(true)
+        self.get_if_valid(flag) == Some(true)
     }
 
     /// Every value of `leaf` for use in validation rules; none if any is invalid.
-    pub(crate) fn peek_all<T: Value>(&self, leaf: &'static Leaf) -> Vec<T> {
+    pub(crate) fn get_all_if_valid<T: Value>(&self, leaf: &'static Leaf) -> Vec<T> {
         self.get_all(leaf).unwrap_or_default()
     }
 
@@ -179,7 +179,7 @@ impl Block {
         what: &str,
         known: impl Iterator<Item = &'a str>,
     ) -> Problem {
-        let typed = self.texts(leaf).next().unwrap_or_default();
+        let typed = self.value_texts(leaf).next().unwrap_or_default();
         let mut all: Vec<_> = known.take(MAX_SUGGESTION_CANDIDATES).collect();
         let next_step = match (text::closest_match(typed, all.iter().copied()), all.len()) {
             (Some(near), _) => format!("did you mean {near}?"),
@@ -204,7 +204,7 @@ pub(crate) fn has_same_value(a: &Block, b: &Block, leaf: &'static Leaf) -> bool 
 }
 
 fn canonical_values(block: &Block, leaf: &'static Leaf) -> Option<Vec<String>> {
-    let mut typed = block.texts(leaf).peekable();
+    let mut typed = block.value_texts(leaf).peekable();
     let missing = typed.peek().is_none();
     if missing && leaf.presence == Presence::Required {
         return None;
@@ -333,7 +333,7 @@ impl Value for Source {
     }
 }
 
-impl<T: ParseCondition> Value for Term<T> {
+impl<T: ParseCondition> Value for Negatable<T> {
     fn read(text: &str) -> Option<Self> {
         Self::parse(text).ok()
     }

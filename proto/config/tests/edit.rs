@@ -257,7 +257,7 @@ fn arb_candidate() -> impl Strategy<Value = Candidate> {
         let mut candidate = Candidate::default();
         for line in lines {
             let words = authority_tokens(&line);
-            let reach = Path::default().follow(&words).unwrap();
+            let reach = Path::default().resolve_words(&words).unwrap();
             let edit = match (reach.end, words.last()) {
                 (PathEnd::Leaf(leaf), Some(value)) => Edit::Set(reach.path, leaf, value.clone()),
                 _ => Edit::Create(reach.path),
@@ -277,7 +277,7 @@ fn authority_tokens(line: &str) -> Vec<String> {
 
 fn authority_path(line: &str) -> Path {
     Path::default()
-        .follow(&authority_tokens(line))
+        .resolve_words(&authority_tokens(line))
         .unwrap()
         .path
 }

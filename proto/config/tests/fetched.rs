@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
-use config::fetched::copy::{self, CopyError, Origin, Range};
+use config::fetched::copy::{self, AddressSetFileError, FetchInfo, Range};
 use config::fetched::dns::{Query, Response, TYPE_A, TYPE_AAAA};
 use config::fetched::list::{ListError, ListParser, MAX_LIST_BYTES, MAX_LIST_ENTRIES};
 use config::schema::firewall::SET_URL;
@@ -113,7 +113,8 @@ fn a_dns_response_must_match_its_query() {
 
 #[test]
 fn stored_address_set_file_of_format_1_stays_readable() {
-    let (origin, ranges) = copy::read_copy(include_bytes!("../fuzz/seeds/fetched/file")).unwrap();
+    let (origin, ranges) =
+        copy::read_address_set_file(include_bytes!("../fuzz/seeds/fetched/file")).unwrap();
     assert_eq!((origin.version, origin.fetched_unix_ms), (5, 6));
     assert_eq!(origin.url, "http://a.example/");
     assert_eq!(
@@ -163,12 +164,12 @@ proptest! {
     fn stored_address_set_file_round_trips_and_damage_is_detected(
         ranges in arb_address_ranges(), version: u64, url in ".{0,20}", at: prop::sample::Index, bit in 0..8,
     ) {
-        let (origin, mut file) = (Origin { version, fetched_unix_ms: !version, url }, Vec::new());
-        copy::write_copy(&mut file, &origin, &ranges).unwrap();
-        prop_assert_eq!(copy::read_copy(&file), Ok((origin, ranges)));
-        prop_assert_eq!(copy::read_copy(file.split_at(at.index(file.len())).0), Err(CopyError::Damaged));
+        let (origin, mut file) = (FetchInfo { version, fetched_unix_ms: !version, url }, Vec::new());
+        copy::write_address_set_file(&mut file, &origin, &ranges).unwrap();
+        prop_assert_eq!(copy::read_address_set_file(&file), Ok((origin, ranges)));
+        prop_assert_eq!(copy::read_address_set_file(file.split_at(at.index(file.len())).0), Err(AddressSetFileError::Damaged));
         *at.get_mut(&mut file) ^= 1_u8 << bit;
-        prop_assert!(copy::read_copy(&file).is_err());
+        prop_assert!(copy::read_address_set_file(&file).is_err());
     }
 
     #[test]

@@ -16,15 +16,15 @@ const MUTATION_COUNT: usize = 3_000;
 
 #[test]
 fn grammar_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("grammar", MUTATION_COUNT, grammar::run);
+    mutation::run_on_mutated_seeds("grammar", MUTATION_COUNT, grammar::run);
 }
 
 #[test]
 fn node_toml_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("bootstrap", MUTATION_COUNT, bootstrap::run);
+    mutation::run_on_mutated_seeds("bootstrap", MUTATION_COUNT, bootstrap::run);
 }
 
 #[test]
 fn fetched_set_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("fetched", MUTATION_COUNT, fetched::run);
+    mutation::run_on_mutated_seeds("fetched", MUTATION_COUNT, fetched::run);
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use config::edit::{Edit, Path};
 use config::schema::{Item, Kind, Leaf, walk};
-use config::secrets::{fill_placeholders, hide};
+use config::secrets::{fill_placeholders, mask_secrets};
 use config::{Candidate, Valid, parse};
 use types::stat::Metric;
 
@@ -59,9 +59,9 @@ fn every_leaf_affects_the_validated_configuration() {
     let of_peers = [EXAMPLE_PEERS_CONF, include_str!("leaves/peers.conf")].concat();
     for text in examples.chain(more).chain([of_peers]) {
         // The peers example has a placeholder secret that validation rejects.
-        let tree = parse(&fill_placeholders(&hide(&text))).unwrap();
+        let tree = parse(&fill_placeholders(&mask_secrets(&text))).unwrap();
         let before = tree.validate().unwrap();
-        try_leaves(&tree, &before, &[Path::default()], "", &mut unverified);
+        remove_leaves_with_effect(&tree, &before, &[Path::default()], "", &mut unverified);
     }
     unverified.retain(|path| !EXEMPT_LEAVES.iter().any(|end| path.ends_with(end)));
     assert!(
@@ -88,7 +88,7 @@ fn extended_site_configs() -> Vec<String> {
 
 /// Changes each leaf below `blocks`, which are instances of the branch at the schema path `above`, and removes the
 /// leaves that have an effect from `unverified`.
-fn try_leaves(
+fn remove_leaves_with_effect(
     tree: &Candidate,
     before: &Valid,
     blocks: &[Path],
@@ -115,7 +115,7 @@ fn try_leaves(
                         .into_iter()
                         .map(|keys| [vec![branch.name.to_owned()], keys].concat());
                     words
-                        .map(|words| block.follow(&words).unwrap().path)
+                        .map(|words| block.resolve_words(&words).unwrap().path)
                         .collect::<Vec<_>>()
                 };
                 let inner: Vec<_> = blocks.iter().flat_map(inside).collect();
@@ -124,7 +124,13 @@ fn try_leaves(
                     .iter()
                     .flat_map(|key| [" <", key.name, ">"])
                     .collect();
-                try_leaves(tree, before, &inner, &format!("{place}{keys} "), unverified);
+                remove_leaves_with_effect(
+                    tree,
+                    before,
+                    &inner,
+                    &format!("{place}{keys} "),
+                    unverified,
+                );
             }
         }
     }

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use config::bootstrap::{self, MemberKind, PortChoice, Security};
-use config::valid::{Delivery, SessionProcessors, SourceNat};
+use config::bootstrap::{self, MemberKind, Security, SocketKindChoice};
+use config::valid::{ForwardingMethod, SessionProcessors, SourceNat};
 use config::{Valid, parse};
 use types::{Giid, MacAddr};
 
@@ -65,7 +65,10 @@ fn omitted_settings_get_the_schema_defaults() {
         router.nodes[0].session_processors,
         SessionProcessors::Automatic
     );
-    assert_eq!(router.service_routes[0].delivery, Delivery::LearnedRoutes);
+    assert_eq!(
+        router.service_routes[0].delivery,
+        ForwardingMethod::LearnedRoutes
+    );
     assert_eq!(
         site.authority().services[0].source_nat,
         SourceNat::NetworkInterface
@@ -80,7 +83,7 @@ fn example_node_toml_matches_node_a_of_the_example_site() {
     assert_eq!(bootstrap.peer().unwrap().name.as_str(), "b");
     assert_eq!(bootstrap.members[2].kind, MemberKind::Witness);
     assert_eq!(bootstrap.security, Security::InsecureLab);
-    assert_eq!(bootstrap.port, PortChoice::Raw);
+    assert_eq!(bootstrap.socket_kind, SocketKindChoice::Raw);
     assert_eq!(bootstrap.ha_links[0].device.as_deref(), Some("ha0"));
     assert_eq!(
         bootstrap.api_socket.to_str(),

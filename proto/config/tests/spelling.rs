@@ -7,8 +7,8 @@ use std::fmt::Write as _;
 
 use config::edit::Edit;
 use config::schema::{Item, walk};
-use config::secrets::{hide, restore};
-use config::{Candidate, parse, render, text_to_store};
+use config::secrets::{mask_secrets, unmask_secrets};
+use config::{Candidate, parse, render, text_for_cluster_version};
 use proptest::prelude::*;
 use types::{ClusterVersion, MAX_CONFIGURATION_BYTES};
 
@@ -57,10 +57,16 @@ fn alternative_spellings_parse_like_the_standard_ones() {
         let expected = parse(&standard).unwrap();
         assert_eq!(parse(&typed).unwrap(), expected, "{typed}");
         assert_eq!(candidate_from_edit(&typed), expected, "{typed}");
-        assert_eq!(text_to_store(typed.clone(), ClusterVersion::V16), typed);
-        assert_eq!(text_to_store(typed, ClusterVersion::V13), render(&expected));
         assert_eq!(
-            text_to_store(standard.clone(), ClusterVersion::V13),
+            text_for_cluster_version(typed.clone(), ClusterVersion::V16),
+            typed
+        );
+        assert_eq!(
+            text_for_cluster_version(typed, ClusterVersion::V13),
+            render(&expected)
+        );
+        assert_eq!(
+            text_for_cluster_version(standard.clone(), ClusterVersion::V13),
             standard
         );
     }
@@ -106,8 +112,8 @@ fn inexact_durations_and_contradictory_port_ranges_are_rejected() {
 #[test]
 fn secret_is_redacted_regardless_of_keyword_case() {
     let text = full_config_line("security s key 1 SECRET hunter2");
-    assert!(!hide(&text).contains("hunter2"));
-    assert_eq!(restore(&hide(&text), &text), text);
+    assert!(!mask_secrets(&text).contains("hunter2"));
+    assert_eq!(unmask_secrets(&mask_secrets(&text), &text), text);
 }
 
 #[test]

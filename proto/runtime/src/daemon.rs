@@ -24,7 +24,7 @@ use crate::{Clock, watch};
 /// The initial restart delay. It doubles each time a daemon fails soon after its start.
 const MIN_RESTART_DELAY: Duration = Duration::from_millis(250);
 /// How long to wait for a daemon's remaining output after it exits. A child of the daemon can keep the pipe open.
-const OUTPUT_TIMEOUT: Duration = Duration::from_millis(50);
+const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The restart and logging settings of a supervised daemon.
 #[derive(Clone, Copy, Debug)]
@@ -111,7 +111,9 @@ impl Supervisor {
     fn track_process(&mut self, spawned: io::Result<(Child, pipe::Receiver)>) {
         let (child, output) = match spawned {
             Ok(spawned) => spawned,
-            Err(error) => return self.fail(format!("cannot be started: {error}")),
+            Err(error) => {
+                return self.kill_and_schedule_restart(format!("cannot be started: {error}"));
+            }
         };
         let (last, last_output) = watch::channel(String::new());
         let (name, filter) = (self.name.clone(), self.policy.log_filter);
@@ -134,7 +136,7 @@ impl Supervisor {
             && process.child.wait().await.is_ok()
         {
             let _may_time_out =
-                tokio::time::timeout(OUTPUT_TIMEOUT, process.log_task.join_next()).await;
+                tokio::time::timeout(OUTPUT_DRAIN_TIMEOUT, process.log_task.join_next()).await;
         } else {
             std::future::pending::<()>().await;
         }
@@ -152,7 +154,7 @@ impl Supervisor {
             Some(_) => format!("exited with {status}: {}", process.last_output.get()),
             None => format!("was terminated by {status}"),
         };
-        self.fail(why);
+        self.kill_and_schedule_restart(why);
         true
     }
 
@@ -171,7 +173,7 @@ impl Supervisor {
     }
 
     /// Kills the process, records a failure and schedules a restart. `why` follows the daemon's name in messages.
-    pub fn fail(&mut self, why: String) {
+    pub fn kill_and_schedule_restart(&mut self, why: String) {
         let (now, max_delay) = (self.clock.now(), self.policy.max_restart_delay);
         let uptime = self.state.running.take().map(|(_, since)| now - since);
         self.restart_delay = if uptime.is_some_and(|it| it > max_delay) {

@@ -15,7 +15,7 @@ use object::read::elf::ElfFile64;
 use object::{Endianness, Object as _, ObjectSection as _, ReadCache, SectionKind};
 
 /// The sections of the executable that only the dynamic loader or a panic reads. They are a quarter of its size.
-const COLD_SECTIONS: [&str; 4] = [
+const RARELY_READ_ELF_SECTIONS: [&str; 4] = [
     ".rela.dyn",
     ".gcc_except_table",
     ".eh_frame_hdr",
@@ -62,7 +62,7 @@ fn lock_all_pages() -> io::Result<()> {
     // Tables and stacks are mapped at their largest, and cost nothing until they are used.
     let when_used = MlockAllFlags::from_bits_retain(libc::MCL_ONFAULT);
     mlockall(MlockAllFlags::MCL_FUTURE | when_used)?;
-    for pages in cold_pages().unwrap_or_default() {
+    for pages in rarely_read_page_ranges().unwrap_or_default() {
         let (start, length) = (pages.start as *mut libc::c_void, pages.len());
         // SAFETY: the pages are an unmodified mapping of the executable, so an access reads the same bytes again.
         unsafe {
@@ -73,8 +73,8 @@ fn lock_all_pages() -> io::Result<()> {
     Ok(())
 }
 
-/// The addresses of the whole pages within [`COLD_SECTIONS`]; `None` if the executable cannot be read.
-fn cold_pages() -> Option<Vec<Range<usize>>> {
+/// The addresses of the whole pages within [`RARELY_READ_ELF_SECTIONS`]; `None` if the executable cannot be read.
+fn rarely_read_page_ranges() -> Option<Vec<Range<usize>>> {
     let file = ReadCache::new(File::open("/proc/self/exe").ok()?);
     let elf = ElfFile64::<Endianness, _>::parse(&file).ok()?;
     // SAFETY: the call only reads the process's auxiliary vector.
@@ -82,11 +82,11 @@ fn cold_pages() -> Option<Vec<Range<usize>>> {
     let base = entry.checked_sub(elf.entry())?;
     // If the program was started as an argument of the dynamic loader, `/proc/self/exe` is the loader.
     let text = elf.section_by_name(".text")?;
-    let here = cold_pages as *const () as u64;
+    let here = rarely_read_page_ranges as *const () as u64;
     if here.checked_sub(base + text.address())? >= text.size() {
         return None;
     }
-    let sections = COLD_SECTIONS
+    let sections = RARELY_READ_ELF_SECTIONS
         .iter()
         .filter_map(|name| elf.section_by_name(name));
     let read_only = sections.filter(|it| it.kind() != SectionKind::Data);
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     #[cfg(all(target_env = "gnu", target_pointer_width = "64"))]
-    fn buffers_of_128_kib_do_not_grow_an_arena() {
+    fn buffers_of_128_kib_do_not_grow_a_malloc_arena() {
         configure_allocator();
         // The first buffers may use up an arena's free space.
         let buffers: Vec<_> = (0..256).map(|_| vec![0_u8; 128 << 10]).collect();
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn cold_pages_lie_in_read_only_mappings_and_hold_no_constant() {
+    fn rarely_read_elf_pages_are_read_only_and_hold_no_program_constant() {
         let maps = std::fs::read_to_string("/proc/self/maps").unwrap();
         let read_only = maps.lines().filter(|it| it.contains(" r--p ")).map(|line| {
             let mut bounds = line
@@ -136,7 +136,8 @@ mod tests {
                 .map(|it| usize::from_str_radix(it, 16));
             bounds.next().unwrap().unwrap()..bounds.next().unwrap().unwrap()
         });
-        let (read_only, cold): (Vec<_>, _) = (read_only.collect(), cold_pages().unwrap());
+        let (read_only, cold): (Vec<_>, _) =
+            (read_only.collect(), rarely_read_page_ranges().unwrap());
         assert!(!cold.is_empty());
         for pages in cold {
             assert!(
@@ -144,7 +145,7 @@ mod tests {
                     .iter()
                     .any(|it| it.start <= pages.start && pages.end <= it.end)
             );
-            assert!(!pages.contains(&COLD_SECTIONS[0].as_ptr().addr()));
+            assert!(!pages.contains(&RARELY_READ_ELF_SECTIONS[0].as_ptr().addr()));
         }
     }
 }

@@ -14,7 +14,7 @@ pub struct TraceContext {
     /// The `traceparent` of the identified span, which becomes the parent of the receiver's spans.
     pub parent: String,
     /// The `traceparent` of the enclosing `config.commit` span, or empty.
-    pub commit: String,
+    pub commit_traceparent: String,
 }
 
 /// The functions that read and set the tracer's context on the current thread.
@@ -43,7 +43,7 @@ impl TraceContext {
     pub fn from_header(traceparent: Option<&str>) -> Self {
         Self {
             parent: traceparent.unwrap_or_default().to_owned(),
-            commit: String::new(),
+            commit_traceparent: String::new(),
         }
     }
 

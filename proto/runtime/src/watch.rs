@@ -77,11 +77,11 @@ impl<T> Sender<T> {
 
     /// Publishes `value` and wakes the receivers.
     pub fn send(&self, value: T) {
-        self.send_shared(Arc::new(value));
+        self.send_arc(Arc::new(value));
     }
 
     /// Publishes a value that is already in an `Arc`, and wakes the receivers.
-    pub fn send_shared(&self, value: Arc<T>) {
+    pub fn send_arc(&self, value: Arc<T>) {
         self.update(|_| (Some(value), true));
     }
 
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn an_equal_value_or_a_silent_update_wakes_no_receiver() {
+    fn equal_value_or_unreported_modification_wakes_no_receiver() {
         let (sender, mut receiver) = channel(1);
         assert!(!sender.send_if_changed(1));
         assert!(!sender.send_if_modified(|value| {

@@ -88,13 +88,13 @@ impl ShardDigest {
 
 /// The digest of a session table, with one `ShardDigest` per shard.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Digest {
+pub struct SessionTableDigest {
     shards: Vec<ShardDigest>,
     /// The sum of all shard digests.
     total: ShardDigest,
 }
 
-impl Default for Digest {
+impl Default for SessionTableDigest {
     fn default() -> Self {
         Self {
             shards: vec![ShardDigest::default(); DIGEST_SHARDS],
@@ -103,7 +103,7 @@ impl Default for Digest {
     }
 }
 
-impl Digest {
+impl SessionTableDigest {
     /// Creates a table digest from `shards`, in index order; missing shards are empty.
     pub fn from_shards(shards: impl IntoIterator<Item = ShardDigest>) -> Self {
         let mut shards: Vec<_> = shards.into_iter().take(DIGEST_SHARDS).collect();
@@ -156,7 +156,7 @@ impl Digest {
     }
 }
 
-impl<R: Borrow<SessionRecord>> FromIterator<R> for Digest {
+impl<R: Borrow<SessionRecord>> FromIterator<R> for SessionTableDigest {
     fn from_iter<T: IntoIterator<Item = R>>(records: T) -> Self {
         let mut digest = Self::default();
         for record in records {
@@ -210,11 +210,11 @@ mod tests {
 
     #[test]
     fn digest_depends_only_on_the_current_set_of_sessions() {
-        let mut one = Digest::default();
+        let mut one = SessionTableDigest::default();
         one.add(SessionId(1), 11);
         one.add(SessionId(2), 22);
         one.remove(SessionId(1), 11);
-        let mut other = Digest::default();
+        let mut other = SessionTableDigest::default();
         other.add(SessionId(2), 22);
         assert_eq!(one, other);
         other.add(SessionId(3), 33);
@@ -224,9 +224,9 @@ mod tests {
 
     #[test]
     fn unreplicated_session_does_not_change_the_digest() {
-        let mut digest = Digest::default();
+        let mut digest = SessionTableDigest::default();
         digest.add(SessionId(1), 0);
-        assert_eq!(digest, Digest::default());
+        assert_eq!(digest, SessionTableDigest::default());
     }
 
     #[test]

@@ -96,7 +96,7 @@ impl<T> IndexMut<GroupId> for PerGroup<T> {
 
 impl PerGroup<ForwardingState> {
     /// Whether this node forwards for any group.
-    pub fn forwards_any(&self) -> bool {
+    pub fn is_any_forwarding(&self) -> bool {
         self.any(|state| state.is_forwarding())
     }
 
@@ -116,12 +116,12 @@ impl PerGroup<ForwardingState> {
 /// A group that is not configured uses the first group's fence, because sessions outlive the configuration under which
 /// they started.
 #[derive(Clone, Debug)]
-pub struct GroupFences {
+pub struct GroupEpochGates {
     first: EpochGate,
     others: Arc<[EpochGate]>,
 }
 
-impl GroupFences {
+impl GroupEpochGates {
     /// Creates closed fences for `groups` groups: at least one, and at most [`MAX_GROUPS`].
     pub fn closed(groups: usize) -> Self {
         let others = 1..groups.min(MAX_GROUPS);
@@ -169,7 +169,7 @@ impl GroupFences {
 }
 
 /// Wraps the epoch fence of a node that has only one group.
-impl From<EpochGate> for GroupFences {
+impl From<EpochGate> for GroupEpochGates {
     fn from(first: EpochGate) -> Self {
         Self {
             first,
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn unconfigured_group_uses_the_fence_of_the_first_group() {
-        let gates = GroupFences::closed(2);
+        let gates = GroupEpochGates::closed(2);
         gates.for_group(GroupId::First).open(Epoch(7));
         let (active, standby) = (ForwardingState::Active(Epoch(7)), ForwardingState::Standby);
         assert_eq!(
@@ -197,13 +197,14 @@ mod tests {
             [0, 1, 0, 0]
         );
         assert!(
-            gates.forwarding_states().forwards_any() && gates.forwarding_states().is_any_standby()
+            gates.forwarding_states().is_any_forwarding()
+                && gates.forwarding_states().is_any_standby()
         );
     }
 
     #[test]
     fn number_of_epoch_fences_is_clamped_to_one_to_four() {
-        let count = |groups| GroupFences::closed(groups).iter().count();
+        let count = |groups| GroupEpochGates::closed(groups).iter().count();
         assert_eq!([0, 1, 4, 9].map(count), [1, 1, 4, 4]);
     }
 }

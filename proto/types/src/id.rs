@@ -95,28 +95,28 @@ impl SessionId {
     /// The position of the lower of the two bits that hold the session's redundancy group.
     pub const GROUP_SHIFT: u32 = 38;
 
-    /// The position of the lowest of the four bits that count the session's [moves](Self::group_moves) between groups.
-    pub const MOVES_SHIFT: u32 = 34;
+    /// The position of the lowest of the four bits that count the session's [moves](Self::group_move_count) between groups.
+    pub const GROUP_MOVE_COUNT_SHIFT: u32 = 34;
     const MAX_GROUP_MOVES: u128 = 15;
     /// The bits that change when a session moves to another group: the group and the move count.
-    const MOVE_MASK: u128 = 0x3f << Self::MOVES_SHIFT;
+    const GROUP_AND_MOVE_COUNT_MASK: u128 = 0x3f << Self::GROUP_MOVE_COUNT_SHIFT;
 
     /// How many times the session has moved between redundancy groups.
-    pub const fn group_moves(self) -> u128 {
-        self.0 >> Self::MOVES_SHIFT & Self::MAX_GROUP_MOVES
+    pub const fn group_move_count(self) -> u128 {
+        self.0 >> Self::GROUP_MOVE_COUNT_SHIFT & Self::MAX_GROUP_MOVES
     }
 
     /// The session's ID after a move to `group`; `None` if it has reached the maximum number of moves.
-    pub fn moved_to(self, group: crate::GroupId) -> Option<Self> {
+    pub fn moved_to_group(self, group: crate::GroupId) -> Option<Self> {
         let place = u128::from(group.ordinal()) << Self::GROUP_SHIFT
-            | (self.group_moves() + 1) << Self::MOVES_SHIFT;
-        (self.group_moves() < Self::MAX_GROUP_MOVES)
-            .then_some(Self(self.0 & !Self::MOVE_MASK | place))
+            | (self.group_move_count() + 1) << Self::GROUP_MOVE_COUNT_SHIFT;
+        (self.group_move_count() < Self::MAX_GROUP_MOVES)
+            .then_some(Self(self.0 & !Self::GROUP_AND_MOVE_COUNT_MASK | place))
     }
 
     /// A 64-bit hash of the session ID that stays the same when the session moves between redundancy groups.
     pub fn flow_id(self) -> u64 {
-        let bytes = (self.0 & !Self::MOVE_MASK).to_be_bytes();
+        let bytes = (self.0 & !Self::GROUP_AND_MOVE_COUNT_MASK).to_be_bytes();
         bytes.as_chunks().0.iter().fold(0, |hash, half| {
             crate::digest::splitmix64(hash) ^ u64::from_be_bytes(*half)
         })
@@ -124,7 +124,7 @@ impl SessionId {
 
     /// Whether both IDs belong to the same session, ignoring moves between groups.
     pub const fn is_same_flow(self, other: Self) -> bool {
-        (self.0 ^ other.0) & !Self::MOVE_MASK == 0
+        (self.0 ^ other.0) & !Self::GROUP_AND_MOVE_COUNT_MASK == 0
     }
 
     /// The redundancy group whose active node owns the session.
@@ -158,7 +158,7 @@ impl Epoch {
 
     /// The special epoch of a session record that is offered to another redundancy group. No node claims it, and every
     /// claimed epoch is higher.
-    pub const SESSION_OFFER: Self = Self(0xff);
+    pub const GROUP_TRANSFER_OFFER: Self = Self(0xff);
 
     /// Creates the epoch in which `node` makes the `count`th claim of the active role.
     pub const fn new(count: u64, node: NodeId) -> Self {
@@ -168,7 +168,7 @@ impl Epoch {
     /// The next epoch that `node` may claim after having seen `self`.
     #[must_use]
     pub const fn next_for(self, node: NodeId) -> Self {
-        Self::new(self.count() + 1, node)
+        Self::new(self.takeover_count() + 1, node)
     }
 
     /// The node that claimed this epoch; `None` for [`Epoch::NONE`].
@@ -178,7 +178,7 @@ impl Epoch {
     }
 
     /// The number of times that the active role has been claimed, up to and including this epoch.
-    pub const fn count(self) -> u64 {
+    pub const fn takeover_count(self) -> u64 {
         self.0 >> 8
     }
 }
@@ -237,7 +237,7 @@ mod tests {
         let (a, b) = (seen.next_for(NodeId(1)), seen.next_for(NodeId(2)));
         assert_ne!(a, b);
         assert!(a > seen && b > seen);
-        assert_eq!((b.owner(), b.count()), (Some(NodeId(2)), 2));
+        assert_eq!((b.owner(), b.takeover_count()), (Some(NodeId(2)), 2));
     }
 
     #[test]

@@ -32,11 +32,11 @@ pub mod time;
 mod token_bucket;
 
 pub use cluster_version::ClusterVersion;
-pub use digest::{DIGEST_SHARDS, Digest, ShardDigest, ShardSet};
+pub use digest::{DIGEST_SHARDS, SessionTableDigest, ShardDigest, ShardSet};
 pub use drop_reason::{DropCounters, DropReason};
 pub use durations::DurationHistogram;
 pub use flow_key::{Endpoint, FlowKey, Protocol};
-pub use group::{GroupFences, GroupId, MAX_GROUPS, PerGroup};
+pub use group::{GroupEpochGates, GroupId, MAX_GROUPS, PerGroup};
 pub use id::{Epoch, Giid, Name, NodeId, Revision, SessionId, VlanId, Vrid};
 pub use limit::{MAX_CONFIGURATION_BYTES, MAX_MEMBER_ADDRESSES, MAX_TOKEN_TTL};
 pub use member::{Fingerprint, MemberKind};
@@ -47,7 +47,7 @@ pub use peering::{SvrRole, SvrSessionInfo};
 pub use probe::ConflictProbe;
 pub use prober::{ProbeStats, Prober};
 pub use role::{
-    EpochGate, ForwardingState, KernelFence, PeerState, SessionSyncState, SwitchoverReason,
+    EpochGate, ForwardingState, KernelEpochGate, PeerState, SessionSyncState, SwitchoverReason,
 };
 pub use session::{
     Direction, Hop, IdleTimeouts, SessionChange, SessionRecord, TcpState, TrafficCounts,

@@ -48,7 +48,7 @@ impl MacAddr {
     }
 
     /// Whether this is a broadcast or multicast address, that is, has the group bit set.
-    pub const fn is_group(self) -> bool {
+    pub const fn is_multicast_or_broadcast(self) -> bool {
         let [first, ..] = self.0;
         first & 1 == 1
     }

@@ -37,7 +37,7 @@ pub struct SvrSessionInfo {
 
 impl SvrSessionInfo {
     /// The IP protocol that carries the session's packets between the waypoints.
-    pub fn transport(&self) -> Protocol {
+    pub fn tunnel_protocol(&self) -> Protocol {
         if self.context.protocol == Protocol::TCP && !self.encrypted {
             Protocol::TCP
         } else {
@@ -79,7 +79,7 @@ pub struct WaypointPair {
 
 impl SvrRole {
     /// The session direction whose packets a router in this role sends to its peer.
-    pub const fn to_peer(self) -> Direction {
+    pub const fn direction_to_peer(self) -> Direction {
         match self {
             Self::Initiator => Direction::Forward,
             Self::Responder => Direction::Reverse,
@@ -87,7 +87,7 @@ impl SvrRole {
     }
 
     /// The session direction whose packets a router in this role receives from its peer.
-    pub const fn from_peer(self) -> Direction {
+    pub const fn direction_from_peer(self) -> Direction {
         match self {
             Self::Initiator => Direction::Reverse,
             Self::Responder => Direction::Forward,
@@ -114,7 +114,7 @@ impl WaypointPair {
 
     /// The same waypoints as seen by the peer, assuming no NAT on the path.
     #[must_use]
-    pub const fn mirrored(self) -> Self {
+    pub const fn as_seen_by_peer(self) -> Self {
         Self {
             own: self.peer,
             peer: self.own,

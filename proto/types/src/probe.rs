@@ -32,7 +32,11 @@ impl ConflictProbe {
     /// How many epochs the probe is ahead of `known`, in serial number arithmetic (RFC 1982); `None` if it is behind.
     /// Counts that are half the range apart are equal.
     pub fn epochs_ahead_of(&self, known: Epoch) -> Option<u64> {
-        let lead = self.epoch.count().wrapping_sub(known.count()) % EPOCH_COUNT_MODULUS;
+        let lead = self
+            .epoch
+            .takeover_count()
+            .wrapping_sub(known.takeover_count())
+            % EPOCH_COUNT_MODULUS;
         (lead <= EPOCH_COUNT_MODULUS / 2).then_some(lead % (EPOCH_COUNT_MODULUS / 2))
     }
 }

@@ -28,7 +28,7 @@ pub struct ProbeStats {
     /// Replies that matched a probe.
     pub received: u64,
     /// The number of consecutive probe intervals without a reply, not counting the current one.
-    pub misses: u8,
+    pub consecutive_misses: u8,
     /// When the last matching reply arrived.
     pub last_reply_at: Option<Instant>,
     /// The round-trip time of the last answered probe.
@@ -59,7 +59,7 @@ impl Prober {
     /// Records a probe, and counts a miss if no reply has arrived since the previous one.
     pub fn on_sent(&mut self, sequence: u16, now: Instant) {
         if core::mem::replace(&mut self.stats.awaits_reply, true) {
-            self.stats.misses = self.stats.misses.saturating_add(1);
+            self.stats.consecutive_misses = self.stats.consecutive_misses.saturating_add(1);
         }
         if self.pending.len() == MAX_PENDING_PROBES {
             self.pending.pop_front();
@@ -79,7 +79,7 @@ impl Prober {
         self.stats = ProbeStats {
             sent: self.stats.sent,
             received: self.stats.received + 1,
-            misses: 0,
+            consecutive_misses: 0,
             last_reply_at: Some(now),
             round_trip: Some(now - sent_at),
             awaits_reply: false,
@@ -105,12 +105,15 @@ mod tests {
             assert!(prober.is_due(SECOND, at_second(second)));
             prober.on_sent(Prober::NO_SEQUENCE, at_second(second));
             assert!(!prober.is_due(SECOND, at_second(second)));
-            assert_eq!(u16::from(prober.stats().misses), second);
+            assert_eq!(u16::from(prober.stats().consecutive_misses), second);
         }
         assert!(prober.on_reply(Prober::NO_SEQUENCE, at_second(4)));
         assert!(!prober.on_reply(Prober::NO_SEQUENCE, at_second(5)) && !prober.has_pending_probe());
         let stats = prober.stats();
-        assert_eq!((stats.sent, stats.received, stats.misses), (4, 1, 0));
+        assert_eq!(
+            (stats.sent, stats.received, stats.consecutive_misses),
+            (4, 1, 0)
+        );
         assert_eq!(stats.round_trip, Some(SECOND));
         assert_eq!(stats.last_reply_at, Some(at_second(4)));
     }
@@ -124,7 +127,7 @@ mod tests {
         assert!(!prober.on_reply(0, at_second(21)));
         assert!(prober.on_reply(1, at_second(21)) && prober.has_pending_probe());
         prober.on_sent(21, at_second(21));
-        assert_eq!(prober.stats().misses, 0);
+        assert_eq!(prober.stats().consecutive_misses, 0);
         assert_eq!(prober.stats().round_trip, Some(SECOND * 20));
     }
 }

@@ -56,7 +56,7 @@ pub struct Retention {
 
 impl Retention {
     /// The number of points that the tier keeps per series.
-    pub fn points(self) -> u64 {
+    pub fn points_per_series(self) -> u64 {
         self.duration.as_secs() / self.interval.as_secs().max(1)
     }
 }

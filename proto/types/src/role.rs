@@ -18,21 +18,21 @@ use crate::time::Instant;
 
 /// The epoch fence of a redundancy group: open with an epoch while this node forwards, and closed on standby.
 #[derive(Clone, Debug, Default)]
-pub struct EpochGate(Arc<FenceState>);
+pub struct EpochGate(Arc<EpochGateState>);
 
 #[derive(Debug, Default)]
-struct FenceState {
+struct EpochGateState {
     epoch: AtomicU64,
     /// Non-zero while the node is draining; see [`EpochGate::start_drain`].
     draining: AtomicU64,
     /// The lease deadline set by [`EpochGate::renew_lease`], in nanoseconds; 0 before the first call.
     lease_until: AtomicU64,
-    kernel_copy: OnceLock<KernelFence>,
+    kernel_copy: OnceLock<KernelEpochGate>,
 }
 
 /// A copy of the epoch fence in memory shared with the kernel's fast path, which keeps running if this process stalls.
 #[derive(Clone, Copy, Debug)]
-pub struct KernelFence {
+pub struct KernelEpochGate {
     /// The epoch under which this node forwards; 0 on standby.
     pub epoch: &'static AtomicU64,
     /// Non-zero while the node is draining after it has handed the role over.
@@ -79,7 +79,7 @@ impl EpochGate {
     }
 
     /// Writes the epoch fence to the kernel's `copy` too from now on. Only the first registered copy is used.
-    pub fn mirror_to(&self, copy: KernelFence) {
+    pub fn mirror_to_kernel(&self, copy: KernelEpochGate) {
         let copy = self.0.kernel_copy.get_or_init(|| copy);
         loop {
             let [epoch, draining, until] = self.load_state();
@@ -173,7 +173,7 @@ impl ForwardingState {
     }
 }
 
-impl KernelFence {
+impl KernelEpochGate {
     fn renew_lease(&self, until: u64) {
         let until = until.saturating_add(self.clock_offset_ns);
         self.lease_until.store(until, Ordering::SeqCst);
@@ -284,8 +284,8 @@ mod tests {
     }
 
     #[test]
-    fn kernel_copy_mirrors_the_fence_epoch_and_lease() {
-        let copy = KernelFence {
+    fn kernel_copy_of_the_epoch_gate_has_the_same_epoch_and_lease() {
+        let copy = KernelEpochGate {
             epoch: leaked_atomic(),
             draining: leaked_atomic(),
             lease_until: leaked_atomic(),
@@ -294,7 +294,7 @@ mod tests {
         let read = || [copy.epoch, copy.lease_until].map(|word| word.load(Ordering::SeqCst));
         let gate = EpochGate::closed();
         gate.open(Epoch(7));
-        gate.mirror_to(copy);
+        gate.mirror_to_kernel(copy);
         assert_eq!(
             read(),
             [7, u64::MAX],
@@ -307,13 +307,13 @@ mod tests {
 
         let gate = EpochGate::closed();
         gate.renew_lease(Instant::from_nanos(60));
-        gate.mirror_to(copy);
+        gate.mirror_to_kernel(copy);
         assert_eq!(read(), [0, 1_060]);
     }
 
     #[test]
     fn draining_node_forwards_without_the_active_role() {
-        let copy = KernelFence {
+        let copy = KernelEpochGate {
             epoch: leaked_atomic(),
             draining: leaked_atomic(),
             lease_until: leaked_atomic(),
@@ -327,7 +327,7 @@ mod tests {
             (Some(Epoch(7)), Some(Epoch(7)))
         );
         gate.start_drain();
-        gate.mirror_to(copy);
+        gate.mirror_to_kernel(copy);
         assert_eq!((gate.epoch(), gate.active_epoch()), (Some(Epoch(7)), None));
         assert_eq!(read(), [7, 1]);
         gate.close();

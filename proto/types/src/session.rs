@@ -135,22 +135,22 @@ impl SessionRecord {
     /// A hash of this version of the session. Tables with equal sums of fingerprints hold the same versions. Zero if
     /// the session was never proposed for replication.
     pub fn fingerprint(&self) -> u64 {
-        self.id.fingerprint(self.rank())
+        self.id.fingerprint(self.epoch_and_version())
     }
 
     /// Whether the owner of another redundancy group wrote this record, offering the session to this group's owner.
-    pub fn is_offer(&self) -> bool {
-        self.epoch == Epoch::SESSION_OFFER && self.id.group_moves() > 0
+    pub fn is_group_transfer_offer(&self) -> bool {
+        self.epoch == Epoch::GROUP_TRANSFER_OFFER && self.id.group_move_count() > 0
     }
 
     /// The (epoch, version) that orders the records of a session; the higher one wins.
-    pub const fn rank(&self) -> (Epoch, u32) {
+    pub const fn epoch_and_version(&self) -> (Epoch, u32) {
         (self.epoch, self.version)
     }
 
     /// Whether this record replaces `other`, a record of the same session.
     pub fn is_newer_than(&self, other: &Self) -> bool {
-        self.rank() > other.rank()
+        self.epoch_and_version() > other.epoch_and_version()
     }
 }
 
@@ -167,7 +167,7 @@ impl IdleTimeouts {
     /// The idle timeout of an opening, closing or reset TCP connection: at least four minutes (RFC 5382 REQ-5). It also
     /// applies after a RST (RFC 7857 §2.2), because sequence numbers are not checked and a forged RST must not break a
     /// live connection.
-    pub const TRANSITORY_IDLE: Duration = Duration::from_mins(4);
+    pub const TCP_TRANSITORY_TIMEOUT: Duration = Duration::from_mins(4);
 
     /// The idle timeout of a session in the given state. A half-closed TCP connection counts as established (RFC 7857
     /// §2).
@@ -183,7 +183,7 @@ impl IdleTimeouts {
             Some(TcpState::SynReceived) => initial,
             // An established session is in `SynSent` after a RST and a SYN, which may both be stray.
             Some(TcpState::SynSent | TcpState::Closing | TcpState::TimeWait | TcpState::Reset) => {
-                established.min(Self::TRANSITORY_IDLE)
+                established.min(Self::TCP_TRANSITORY_TIMEOUT)
             }
         }
     }
@@ -215,7 +215,7 @@ impl SessionChange {
     }
 
     /// The (epoch, version) that orders the changes of a session; the higher one wins.
-    pub const fn rank(&self) -> (Epoch, u32) {
+    pub const fn epoch_and_version(&self) -> (Epoch, u32) {
         match self {
             Self::Put(record) => (record.epoch, record.version),
             Self::Remove { epoch, version, .. } => (*epoch, *version),
@@ -234,7 +234,7 @@ pub struct TrafficCounts {
 
 impl TrafficCounts {
     /// The counters for a single packet of length `bytes`.
-    pub const fn packet(bytes: usize) -> Self {
+    pub const fn single_packet(bytes: usize) -> Self {
         Self {
             packets: 1,
             bytes: bytes as u64,

@@ -23,8 +23,8 @@ impl SessionLimits {
         Self {
             max_sessions,
             max_per_host: None,
-            tcp_closing: crate::session::IdleTimeouts::TRANSITORY_IDLE,
-            tcp_time_wait: crate::session::IdleTimeouts::TRANSITORY_IDLE,
+            tcp_closing: crate::session::IdleTimeouts::TCP_TRANSITORY_TIMEOUT,
+            tcp_time_wait: crate::session::IdleTimeouts::TCP_TRANSITORY_TIMEOUT,
         }
     }
 }

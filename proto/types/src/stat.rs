@@ -122,14 +122,14 @@ impl MetricFamily {
     pub const fn info(self) -> &'static FamilyInfo {
         match self {
             Self::Threads => &forwarding::THREADS,
-            Self::InternalApplication => &forwarding::INTERNAL_APPLICATION,
+            Self::InternalApplication => &forwarding::PROCESSOR_QUEUES,
             Self::Sessions => &forwarding::SESSIONS,
             Self::ByService => &forwarding::BY_SERVICE,
             Self::ByTenant => &forwarding::BY_TENANT,
             Self::ByServiceRoute => &forwarding::BY_SERVICE_ROUTE,
             Self::ByDeviceInterface => &forwarding::BY_DEVICE_INTERFACE,
             Self::ByNetworkInterface => &forwarding::BY_NETWORK_INTERFACE,
-            Self::Metadata => &forwarding::METADATA,
+            Self::Metadata => &forwarding::SVR_METADATA,
             Self::SessionRecovery => &forwarding::SESSION_RECOVERY,
             Self::PeerPaths => &forwarding::PEER_PATHS,
             Self::FailureImpact => &redundancy::FAILURE_IMPACT,
@@ -188,7 +188,7 @@ pub struct MetricInfo {
     pub help: &'static str,
     /// Whether history is stored only if a metrics profile names the metric. Set for per-service metrics, which may
     /// have thousands of series.
-    pub needs_profile: bool,
+    pub is_history_opt_in: bool,
 }
 
 const fn gauge(name: &'static str, unit: &'static str, help: &'static str) -> MetricInfo {
@@ -197,7 +197,7 @@ const fn gauge(name: &'static str, unit: &'static str, help: &'static str) -> Me
         kind: MetricKind::Gauge,
         unit,
         help,
-        needs_profile: false,
+        is_history_opt_in: false,
     }
 }
 
@@ -208,13 +208,13 @@ const fn counter(name: &'static str, unit: &'static str, help: &'static str) -> 
     }
 }
 
-const fn profile_only_gauge(
+const fn gauge_with_opt_in_history(
     name: &'static str,
     unit: &'static str,
     help: &'static str,
 ) -> MetricInfo {
     MetricInfo {
-        needs_profile: true,
+        is_history_opt_in: true,
         ..gauge(name, unit, help)
     }
 }

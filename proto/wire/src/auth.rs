@@ -31,7 +31,7 @@ pub enum DecodeError {
 /// The HMAC key that the two nodes share for heartbeats and fabric messages. Clones share state, so a rotation applies
 /// to all of them.
 #[derive(Clone, Debug, Default)]
-pub struct PairKey(Arc<ArcSwap<SigningKeys>>);
+pub struct SharedHmacKey(Arc<ArcSwap<SigningKeys>>);
 
 #[derive(Debug, Default)]
 struct SigningKeys {
@@ -42,7 +42,7 @@ struct SigningKeys {
     previous: Option<hmac::Key>,
 }
 
-impl From<Option<[u8; 32]>> for PairKey {
+impl From<Option<[u8; 32]>> for SharedHmacKey {
     fn from(key: Option<[u8; 32]>) -> Self {
         let current = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, &key));
         let keys = SigningKeys {
@@ -53,7 +53,7 @@ impl From<Option<[u8; 32]>> for PairKey {
     }
 }
 
-impl PairKey {
+impl SharedHmacKey {
     /// Derives a secret for `purpose` that both nodes share and that does not reveal the key; empty without a key.
     pub fn derive_secret(&self, purpose: &str) -> Vec<u8> {
         let keys = self.0.load();
@@ -77,11 +77,11 @@ impl PairKey {
 #[derive(Clone, Debug)]
 pub(crate) struct Authenticator {
     cluster_id: u64,
-    key: PairKey,
+    key: SharedHmacKey,
 }
 
 impl Authenticator {
-    pub(crate) fn new(cluster_id: &str, group: &str, key: PairKey) -> Self {
+    pub(crate) fn new(cluster_id: &str, group: &str, key: SharedHmacKey) -> Self {
         let mut context = digest::Context::new(&digest::SHA256);
         context.update(cluster_id.as_bytes());
         // Names have no zero byte, so that ("ab", "c") and ("a", "bc") differ.
@@ -169,9 +169,9 @@ mod tests {
 
     #[test]
     fn previous_key_is_used_until_a_message_with_the_new_key_arrives() {
-        let seal = |key: &PairKey| Authenticator::new("west", "lan", key.clone());
+        let seal = |key: &SharedHmacKey| Authenticator::new("west", "lan", key.clone());
         let [here, leaving, joining] =
-            [[1; 32], [1; 32], [2; 32]].map(|key| PairKey::from(Some(key)));
+            [[1; 32], [1; 32], [2; 32]].map(|key| SharedHmacKey::from(Some(key)));
         let [here, leaving, joining] = [
             (seal(&here), here),
             (seal(&leaving), leaving),

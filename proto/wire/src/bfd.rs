@@ -84,7 +84,7 @@ pub enum BfdError {
 
 /// A received BFD control packet with its addresses.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct ReceivedControl {
+pub struct ReceivedControlPacket {
     /// The source address.
     pub src: IpAddr,
     /// The destination address.
@@ -96,7 +96,7 @@ pub struct ReceivedControl {
 }
 
 /// Parses a frame as a BFD control packet. The caller matches its discriminator to a session.
-pub fn parse(frame: &[u8]) -> Result<ReceivedControl, BfdError> {
+pub fn parse(frame: &[u8]) -> Result<ReceivedControlPacket, BfdError> {
     let Ok(Frame::Ip(packet)) = packet::parse(frame) else {
         return Err(BfdError::NotBfd);
     };
@@ -108,7 +108,7 @@ pub fn parse(frame: &[u8]) -> Result<ReceivedControl, BfdError> {
     let datagram = packet.l4(frame);
     let length = be16(datagram, 4).map_or(0, usize::from);
     let message = datagram.get(udp::HEADER_LEN..length.min(datagram.len()));
-    Ok(ReceivedControl {
+    Ok(ReceivedControlPacket {
         src: packet.src,
         dst: packet.dst,
         hops,
@@ -117,7 +117,7 @@ pub fn parse(frame: &[u8]) -> Result<ReceivedControl, BfdError> {
 }
 
 /// Whether `packet` is an unfragmented UDP datagram to a BFD port.
-pub fn is_control(packet: &IpPacket) -> bool {
+pub fn is_control_packet(packet: &IpPacket) -> bool {
     hop_mode(packet).is_some()
 }
 

@@ -27,15 +27,15 @@ pub(crate) fn be32(bytes: &[u8], at: usize) -> Option<u32> {
 
 /// Writes `value` at offset `at`; changes nothing if it does not fit.
 #[inline]
-pub(crate) fn put<const N: usize>(bytes: &mut [u8], at: usize, value: [u8; N]) -> Option<()> {
+pub(crate) fn write_at<const N: usize>(bytes: &mut [u8], at: usize, value: [u8; N]) -> Option<()> {
     *bytes.get_mut(at..)?.first_chunk_mut()? = value;
     Some(())
 }
 
 /// Writes a big-endian 16-bit number at offset `at`; changes nothing if it does not fit.
 #[inline]
-pub(crate) fn put16(bytes: &mut [u8], at: usize, value: u16) -> Option<()> {
-    put(bytes, at, value.to_be_bytes())
+pub(crate) fn write_be16_at(bytes: &mut [u8], at: usize, value: u16) -> Option<()> {
+    write_at(bytes, at, value.to_be_bytes())
 }
 
 /// Reads an IP address from exactly 4 or 16 bytes.
@@ -61,8 +61,8 @@ mod tests {
         assert_eq!(be16(&bytes, 1), Some(0x0203));
         assert_eq!(be16(&bytes, 2), None);
         assert_eq!(be16(&bytes, usize::MAX), None);
-        assert_eq!(put16(&mut bytes, 2, 9), None);
-        assert_eq!(put16(&mut bytes, 1, 0x0908), Some(()));
+        assert_eq!(write_be16_at(&mut bytes, 2, 9), None);
+        assert_eq!(write_be16_at(&mut bytes, 1, 0x0908), Some(()));
         assert_eq!(bytes, [1, 9, 8]);
     }
 }

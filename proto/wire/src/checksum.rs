@@ -162,14 +162,24 @@ fn fold(sum: u64) -> u16 {
 
 /// The checksum of a TCP, UDP or ICMPv6 `message` whose checksum field is zero, including the pseudo-header. `None` if
 /// the addresses are of different families.
-pub fn transport(src: IpAddr, dst: IpAddr, protocol: Protocol, message: &[u8]) -> Option<u16> {
+pub fn transport_checksum(
+    src: IpAddr,
+    dst: IpAddr,
+    protocol: Protocol,
+    message: &[u8],
+) -> Option<u16> {
     pseudo_header_sum(src, dst, protocol, message.len())
         .map(|sum| sum.add_bytes(message).checksum())
 }
 
 /// The sum with which a transport checksum starts: that of the pseudo-header, which only IPv4's ICMP lacks.
 #[inline]
-pub(crate) fn initial_sum(src: IpAddr, dst: IpAddr, protocol: Protocol, len: usize) -> Option<Sum> {
+pub(crate) fn pseudo_header_sum_if_required(
+    src: IpAddr,
+    dst: IpAddr,
+    protocol: Protocol,
+    len: usize,
+) -> Option<Sum> {
     match protocol {
         Protocol::ICMP => Some(Sum::new()),
         _ => pseudo_header_sum(src, dst, protocol, len),

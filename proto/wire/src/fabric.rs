@@ -16,7 +16,7 @@ use core::sync::atomic::{AtomicU64, Ordering};
 
 use types::{Giid, NodeId};
 
-use crate::auth::{Authenticator, PairKey, Reader};
+use crate::auth::{Authenticator, Reader, SharedHmacKey};
 pub use crate::auth::{DecodeError, TAG_LEN};
 pub use replay_window::{MessageId, ReplayWindow};
 
@@ -26,9 +26,9 @@ const KIND_LINK_FRAME: u8 = 0xf3;
 const KIND_LINK_SHARING: u8 = 0xf4;
 const KIND_SESSION_FRAME: u8 = 0xf5;
 /// The length of a relayed frame's offload header, which describes the checksum and segmentation work still to be done.
-pub const OFFLOAD_LEN: usize = 10;
+pub const OFFLOAD_HEADER_LEN: usize = 10;
 /// The maximum length of a relayed frame: the largest UDP payload less the fabric header and HMAC.
-pub const MAX_FRAME_LEN: usize = 65_507 - 2 - 8 - 4 - 8 - 2 - OFFLOAD_LEN - TAG_LEN;
+pub const MAX_FRAME_LEN: usize = 65_507 - 2 - 8 - 4 - 8 - 2 - OFFLOAD_HEADER_LEN - TAG_LEN;
 
 /// Why a frame is relayed to the peer node over the fabric.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -49,14 +49,14 @@ pub enum Message<'a> {
         /// The global ID of the frame's ingress or egress interface.
         interface: Giid,
         /// The frame's offload header: the checksum and segmentation work still to be done.
-        offload: [u8; OFFLOAD_LEN],
+        offload: [u8; OFFLOAD_HEADER_LEN],
         /// The relayed Ethernet frame.
         frame: &'a [u8],
     },
     /// Announces which links the sender needs from its peer, and which it offers.
-    LinkSharing {
+    InterfaceSharing {
         /// The requested and offered interfaces.
-        links: LinkSharing,
+        links: InterfaceSharing,
         /// Whether the sender has recently received a message from this node on the same HA link.
         receives_peer: bool,
     },
@@ -64,7 +64,7 @@ pub enum Message<'a> {
 
 /// The interfaces that a node requests from its peer and serves for it.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct LinkSharing {
+pub struct InterfaceSharing {
     /// The interfaces whose link is down on the sender, which is active.
     pub requested: Vec<Giid>,
     /// Interfaces of the sender that the other node may use.
@@ -85,7 +85,7 @@ impl Codec {
     pub fn new(
         cluster: &str,
         group: &str,
-        key: impl Into<PairKey>,
+        key: impl Into<SharedHmacKey>,
         (node, incarnation): (NodeId, u32),
     ) -> Self {
         Self {
@@ -101,7 +101,7 @@ impl Codec {
     pub fn encode_frame(
         &self,
         (reason, interface): (RelayReason, Giid),
-        offload: [u8; OFFLOAD_LEN],
+        offload: [u8; OFFLOAD_HEADER_LEN],
         frame: &[u8],
         out: &mut Vec<u8>,
     ) {
@@ -117,7 +117,12 @@ impl Codec {
     }
 
     /// Encodes a fabric message with the requested and offered links into `out`, which is cleared first.
-    pub fn encode_link_sharing(&self, links: &LinkSharing, receives_peer: bool, out: &mut Vec<u8>) {
+    pub fn encode_link_sharing(
+        &self,
+        links: &InterfaceSharing,
+        receives_peer: bool,
+        out: &mut Vec<u8>,
+    ) {
         self.write_header(KIND_LINK_SHARING, out);
         out.push(receives_peer.into());
         for interfaces in [&links.requested, &links.offered] {
@@ -175,8 +180,8 @@ fn read_link_sharing(reader: &mut Reader<'_>) -> Result<Message<'static>, Decode
     if !reader.0.is_empty() {
         return Err(DecodeError::Length);
     }
-    Ok(Message::LinkSharing {
-        links: LinkSharing { requested, offered },
+    Ok(Message::InterfaceSharing {
+        links: InterfaceSharing { requested, offered },
         receives_peer: flag == 1,
     })
 }
@@ -208,7 +213,7 @@ mod tests {
         #[test]
         fn relayed_frames_round_trip_with_increasing_sequence_numbers(
             interface in any::<u16>(),
-            offload in any::<[u8; OFFLOAD_LEN]>(),
+            offload in any::<[u8; OFFLOAD_HEADER_LEN]>(),
             frame in proptest::collection::vec(any::<u8>(), 0..2_000),
             signed in any::<bool>(),
             reason in prop_oneof![Just(RelayReason::SharedLink), Just(RelayReason::SessionOwner)],
@@ -231,13 +236,13 @@ mod tests {
             receives_peer in any::<bool>(),
         ) {
             let [here, there] = codec_pair(Some(TEST_KEY));
-            let mut links = LinkSharing { requested, offered };
+            let mut links = InterfaceSharing { requested, offered };
             let mut bytes = Vec::new();
             here.encode_link_sharing(&links, receives_peer, &mut bytes);
             links.requested.truncate(255);
             links.offered.truncate(255);
             let (_, message) = there.decode(&bytes).unwrap();
-            prop_assert_eq!(message, Message::LinkSharing { links, receives_peer });
+            prop_assert_eq!(message, Message::InterfaceSharing { links, receives_peer });
         }
 
         #[test]
@@ -248,7 +253,7 @@ mod tests {
         ) {
             let [here, codec] = codec_pair(Some(TEST_KEY));
             let mut bytes = Vec::new();
-            here.encode_link_sharing(&LinkSharing { offered, ..LinkSharing::default() }, true, &mut bytes);
+            here.encode_link_sharing(&InterfaceSharing { offered, ..InterfaceSharing::default() }, true, &mut bytes);
             let place = place.index(bytes.len());
             prop_assert!(codec.decode(&bytes[..place]).is_err());
             bytes[place] ^= change;
@@ -262,7 +267,7 @@ mod tests {
         let mut bytes = Vec::new();
         codec.encode_frame(
             (RelayReason::SharedLink, Giid(1)),
-            [0; OFFLOAD_LEN],
+            [0; OFFLOAD_HEADER_LEN],
             &vec![0; MAX_FRAME_LEN],
             &mut bytes,
         );
@@ -273,7 +278,7 @@ mod tests {
     fn foreign_reflected_and_malformed_fabric_messages_are_rejected() {
         let mut bytes = Vec::new();
         let [here, there] = codec_pair(None);
-        here.encode_link_sharing(&LinkSharing::default(), false, &mut bytes);
+        here.encode_link_sharing(&InterfaceSharing::default(), false, &mut bytes);
         let other = Codec::new("cluster", "other", None, (NodeId(2), 7));
         assert_eq!(other.decode(&bytes), Err(DecodeError::Cluster));
         let reflected = here.decode(&bytes);

@@ -16,7 +16,7 @@ use std::time::Duration;
 use types::extensions::Extensions;
 use types::{Epoch, NodeId, PeerState, SwitchoverReason};
 
-use crate::auth::{Authenticator, PairKey, Reader};
+use crate::auth::{Authenticator, Reader, SharedHmacKey};
 pub use crate::auth::{DecodeError, TAG_LEN};
 use crate::bytes::append_ip;
 
@@ -35,7 +35,7 @@ pub struct HeartbeatFields {
     /// The sender's configured priority, 1 to 255.
     pub priority: u8,
     /// The sender's priority penalty for unreachable tracked neighbours and links that are down; not sent if 0.
-    pub penalty: u16,
+    pub priority_penalty: u16,
     /// Why the sender released the active role, unless it has regained it since. Omitted on the wire if `None`.
     pub switchover_reason: Option<SwitchoverReason>,
     /// The sender's epoch while it is Active; otherwise the highest epoch that it has seen.
@@ -62,7 +62,7 @@ pub struct Echo {
     /// When the echoed heartbeat was sent, in nanoseconds of its sender's clock.
     pub sent_at_ns: u64,
     /// The time between receiving the heartbeat and echoing it, in nanoseconds.
-    pub held_ns: u64,
+    pub echo_delay_ns: u64,
 }
 
 /// Encodes and decodes the heartbeats between the two nodes of a pair.
@@ -71,7 +71,7 @@ pub struct Codec(Authenticator);
 
 impl Codec {
     /// Creates the heartbeat codec of one redundancy group in one cluster.
-    pub fn new(cluster: &str, group: &str, key: impl Into<PairKey>) -> Self {
+    pub fn new(cluster: &str, group: &str, key: impl Into<SharedHmacKey>) -> Self {
         Self(Authenticator::new(cluster, group, key.into()))
     }
 
@@ -97,7 +97,7 @@ impl Codec {
             datagram.sent_at_ns,
             echo.incarnation,
             echo.sent_at_ns,
-            echo.held_ns,
+            echo.echo_delay_ns,
         ] {
             out.extend(number.to_be_bytes());
         }
@@ -107,8 +107,8 @@ impl Codec {
             out.push(if source.is_ipv4() { 4 } else { 6 });
             append_ip(out, *source);
         }
-        if datagram.penalty > 0 || datagram.switchover_reason.is_some() {
-            out.extend(datagram.penalty.to_be_bytes());
+        if datagram.priority_penalty > 0 || datagram.switchover_reason.is_some() {
+            out.extend(datagram.priority_penalty.to_be_bytes());
         }
         out.extend(datagram.switchover_reason.map(encode_reason));
         self.0.sign(out);
@@ -136,14 +136,14 @@ impl Codec {
         let echo = Echo {
             incarnation: next()?,
             sent_at_ns: next()?,
-            held_ns: next()?,
+            echo_delay_ns: next()?,
         };
         let [count] = reader.read_array()?;
         let mut sources = Vec::with_capacity(usize::from(count).min(MAX_VRRP_SOURCES));
         for _ in 0..count {
             sources.push(read_address(reader)?);
         }
-        let (penalty, switchover_reason) = decode_trailer(reader.0)?;
+        let (priority_penalty, switchover_reason) = decode_trailer(reader.0)?;
         let state = match state {
             0 => PeerState::Initialize,
             1 => PeerState::Backup,
@@ -157,7 +157,7 @@ impl Codec {
             state,
             // RFC 9568 §5.2.4 reserves 0. An address owner that has gained a peer sends 255 until it restarts.
             priority: require_non_zero(priority, "priority")?,
-            penalty,
+            priority_penalty,
             switchover_reason,
             epoch: Epoch(epoch),
             interval: Duration::from_micros(require_non_zero(interval, "interval")?.into()),

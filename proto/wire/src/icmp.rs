@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use types::Protocol;
 
-use crate::bytes::{be16, put16};
+use crate::bytes::{be16, write_be16_at};
 use crate::checksum::ChecksumDelta;
 
 pub use echo::EchoCodec;
@@ -134,9 +134,9 @@ pub(crate) fn is_error(source: IpAddr, kind: u8) -> bool {
 /// require all ones, as a full computation gives.
 pub(crate) fn update_checksum(message: &mut [u8], change: ChecksumDelta) -> Option<()> {
     let checksum = change.apply(be16(message, CHECKSUM_OFFSET)?);
-    put16(message, CHECKSUM_OFFSET, checksum)?;
+    write_be16_at(message, CHECKSUM_OFFSET, checksum)?;
     if checksum == 0 && message.iter().all(|byte| *byte == 0) {
-        put16(message, CHECKSUM_OFFSET, 0xffff)?;
+        write_be16_at(message, CHECKSUM_OFFSET, 0xffff)?;
     }
     Some(())
 }

@@ -45,5 +45,5 @@ pub mod udp;
 pub mod vlan;
 pub mod vrrp;
 
-pub use auth::PairKey;
+pub use auth::SharedHmacKey;
 pub use packet::{Frame, IpPacket, Payload};

@@ -13,7 +13,7 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use types::{Giid, MacAddr, NodeId};
 
-use crate::auth::{Authenticator, PairKey};
+use crate::auth::{Authenticator, SharedHmacKey};
 use crate::liveness::{self, Message};
 
 /// The maximum number of hosts in each list of a link hello.
@@ -30,7 +30,7 @@ pub struct Hello {
     /// The network-interface on which the hello was sent.
     pub interface: Giid,
     /// Whether the sender receives the other node's link hellos on this interface (flag value 1).
-    pub receives_peer: bool,
+    pub receives_peer_hellos: bool,
     /// One host that replies to the sender's probes for each interface on which link hellos are lost.
     pub reachable_hosts: Vec<(Giid, IpAddr)>,
     /// Hosts that do not reply to the sender's probes, which the other node should probe too.
@@ -43,7 +43,7 @@ pub struct Codec(Authenticator);
 
 impl Codec {
     /// Creates the link hello codec of one redundancy group. `key` is the key that also signs heartbeats.
-    pub fn new(cluster: &str, group: &str, key: PairKey) -> Self {
+    pub fn new(cluster: &str, group: &str, key: SharedHmacKey) -> Self {
         Self(Authenticator::new(cluster, group, key))
     }
 
@@ -59,7 +59,7 @@ impl Codec {
 
     /// Returns the frame for `hello`, with the first [`MAX_HOSTS`] hosts of each list.
     pub fn write(&self, dst: MacAddr, src: MacAddr, hello: &Hello) -> Vec<u8> {
-        let mut body = vec![hello.node.0, hello.receives_peer.into()];
+        let mut body = vec![hello.node.0, hello.receives_peer_hellos.into()];
         body.extend(hello.interface.0.to_be_bytes());
         write_hosts(&mut body, &hello.reachable_hosts);
         write_hosts(&mut body, &hello.unreachable_hosts);
@@ -87,7 +87,7 @@ impl Codec {
         let hello = Hello {
             node: NodeId(node),
             interface: Giid(u16::from_be_bytes([high, low])),
-            receives_peer: flags & 1 != 0,
+            receives_peer_hellos: flags & 1 != 0,
             reachable_hosts: read_hosts(&mut lists)?,
             unreachable_hosts: read_hosts(&mut lists)?,
         };
@@ -134,10 +134,10 @@ mod tests {
             prop::collection::vec(host, 0..=MAX_HOSTS),
         )
             .prop_map(
-                |((node, interface, receives_peer), reachable_hosts)| Hello {
+                |((node, interface, receives_peer_hellos), reachable_hosts)| Hello {
                     node: NodeId(node),
                     interface: Giid(interface),
-                    receives_peer,
+                    receives_peer_hellos,
                     unreachable_hosts: reachable_hosts.iter().rev().step_by(3).copied().collect(),
                     reachable_hosts,
                 },

@@ -48,8 +48,8 @@ pub fn write(out: &mut Vec<u8>, dst: MacAddr, src: MacAddr, message: Message) {
 
 /// Parses a liveness probe or reply into its source MAC address and content; `None` for any other frame.
 pub fn parse(frame: &[u8]) -> Option<(MacAddr, Message)> {
-    let (header, payload) =
-        Header::parse(frame).filter(|(it, _)| it.ether_type == ETHER_TYPE && !it.src.is_group())?;
+    let (header, payload) = Header::parse(frame)
+        .filter(|(it, _)| it.ether_type == ETHER_TYPE && !it.src.is_multicast_or_broadcast())?;
     let [flags, vrid, boot @ ..] = *payload.strip_prefix(&MAGIC)?.first_chunk::<10>()?;
     let message = Message {
         is_reply: flags & 1 != 0,

@@ -134,14 +134,14 @@ pub fn tcp_probe(
     (via, target): (MacAddr, IpAddr),
     (port, number): (u16, u64),
 ) -> Result<(), FamilyMismatch> {
-    let (src_port, sequence) = port_and_sequence(number);
+    let (src_port, sequence) = tcp_probe_source_port_and_isn(number);
     let ports = (src_port, port);
     let written = build::tcp_syn(out, (mac, local_ip), (via, target), ports, sequence);
     written.ok_or(FamilyMismatch { local_ip, target })
 }
 
 /// The source port and initial sequence number of the TCP probe with this `number`.
-fn port_and_sequence(number: u64) -> (u16, u32) {
+fn tcp_probe_source_port_and_isn(number: u64) -> (u16, u32) {
     let port_count = u64::from(PROBE_SOURCE_PORTS.end() - PROBE_SOURCE_PORTS.start()) + 1;
     let src_port =
         PROBE_SOURCE_PORTS.start() + u16::try_from(number % port_count).unwrap_or_default();
@@ -244,7 +244,7 @@ mod tests {
         )
         .unwrap();
         let (header, _) = ethernet::Header::parse(&frame).unwrap();
-        assert!(header.dst.is_group(), "{}", header.dst);
+        assert!(header.dst.is_multicast_or_broadcast(), "{}", header.dst);
     }
 
     #[test]

@@ -21,7 +21,7 @@ use crate::{arp, build, ndp};
 
 /// The first payload byte of a conflict probe: index 1 if the sender has received a probe from the other node,
 /// otherwise index 0. Both are valid first bytes of a locally administered unicast MAC address.
-const MARKER_BYTES: [u8; 2] = [0x72, 0x76];
+const CONFLICT_PROBE_MARKERS: [u8; 2] = [0x72, 0x76];
 /// The nonce prefix that distinguishes a conflict probe from a host's duplicate address probe, which has a random nonce
 /// and must be answered.
 const NONCE_PREFIX: [u8; 8] = *b"tandem\0\x01";
@@ -30,7 +30,7 @@ const NONCE_OFFSET: usize = 24 + 2;
 
 /// Writes into `out` a conflict probe for `address`, sent from the device's own `mac`.
 pub fn write(out: &mut Vec<u8>, mac: MacAddr, address: IpAddr, probe: ConflictProbe) {
-    let [one_way, two_way] = MARKER_BYTES;
+    let [one_way, two_way] = CONFLICT_PROBE_MARKERS;
     let mark = if probe.hears_us { two_way } else { one_way };
     let [.., high, middle, low, node] = ConflictProbe::truncate_epoch(probe.epoch).0.to_be_bytes();
     let payload = [mark, probe.links_down, high, middle, low, node];
@@ -43,7 +43,7 @@ pub fn write(out: &mut Vec<u8>, mac: MacAddr, address: IpAddr, probe: ConflictPr
             build::arp_probe(out, mac, target);
         }
         IpAddr::V6(ip) => {
-            build::duplicate_probe(out, mac, ip, &[&NONCE_PREFIX[..], &payload].concat());
+            build::duplicate_address_probe(out, mac, ip, &[&NONCE_PREFIX[..], &payload].concat());
         }
     }
 }
@@ -72,7 +72,10 @@ pub fn parse(frame: &[u8]) -> Option<(IpAddr, ConflictProbe)> {
     let probe = ConflictProbe {
         epoch: Epoch(u32::from_be_bytes([high, middle, low, node]).into()),
         links_down,
-        hears_us: MARKER_BYTES.iter().position(|known| *known == mark)? == 1,
+        hears_us: CONFLICT_PROBE_MARKERS
+            .iter()
+            .position(|known| *known == mark)?
+            == 1,
     };
     probe.sender().and(Some((address, probe)))
 }
@@ -118,7 +121,7 @@ mod tests {
                     let nobody = Ipv4Addr::UNSPECIFIED.into();
                     presence::neighbor_request(&mut frame, (DEVICE_MAC, nobody), (None, address)).unwrap();
                 }
-                IpAddr::V6(ip) => build::duplicate_probe(&mut frame, DEVICE_MAC, ip, &nonce),
+                IpAddr::V6(ip) => build::duplicate_address_probe(&mut frame, DEVICE_MAC, ip, &nonce),
             }
             prop_assert!(packet::parse(&frame).is_ok());
             prop_assert_eq!(parse(&frame), None);

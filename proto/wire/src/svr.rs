@@ -14,12 +14,12 @@ mod tlv;
 
 use types::Protocol;
 
-use crate::bytes::{be16, put16};
+use crate::bytes::{be16, write_be16_at};
 use crate::packet::{Frame, parse};
 
 pub use attributes::{Attributes, WaypointPair};
 pub use header::{
-    Capabilities, ControlType, Header, HealthCheck, LinkTestProbe, SenderId, TcpNumbers,
+    Capabilities, ControlType, Header, HealthCheck, LinkTestProbe, SenderId, TcpSeqAck,
 };
 pub use key::{IV_LEN, MetadataKey, TAG_LEN, TimeWindow};
 
@@ -67,7 +67,7 @@ pub struct MetadataBlock<'a> {
     /// The session attributes as received, which may be encrypted.
     pub attributes: &'a [u8],
     /// The bytes after the metadata: the packet's own payload, and the HMAC tag if there is one.
-    pub rest: &'a [u8],
+    pub following_bytes: &'a [u8],
 }
 
 impl<'a> MetadataBlock<'a> {
@@ -92,7 +92,7 @@ impl<'a> MetadataBlock<'a> {
         Ok(Self {
             header: Header::read(header)?,
             attributes,
-            rest: payload.get(end..).unwrap_or_default(),
+            following_bytes: payload.get(end..).unwrap_or_default(),
         })
     }
 }
@@ -104,7 +104,7 @@ pub fn has_cookie(payload: &[u8]) -> bool {
 }
 
 /// Whether a frame looks like an SVR peer's hello: a BFD packet to [`PORT`], followed by metadata. Nothing is verified.
-pub fn is_hello(frame: &[u8]) -> bool {
+pub fn is_peer_bfd_hello(frame: &[u8]) -> bool {
     let Ok(Frame::Ip(ip)) = parse(frame) else {
         return false;
     };
@@ -137,7 +137,7 @@ pub fn write(
     let lengths = length(middle - begin).zip(length(out.len() - middle));
     let fits = out.len() - begin <= MAX_METADATA_LEN;
     let (header_len, payload_len) = lengths.filter(|_| fits).ok_or(MetadataError::Length)?;
-    put16(out, begin + HEADER_LEN_OFFSET, VERSION << 12 | header_len)
-        .and_then(|()| put16(out, begin + PAYLOAD_LEN_OFFSET, payload_len))
+    write_be16_at(out, begin + HEADER_LEN_OFFSET, VERSION << 12 | header_len)
+        .and_then(|()| write_be16_at(out, begin + PAYLOAD_LEN_OFFSET, payload_len))
         .ok_or(MetadataError::Length)
 }

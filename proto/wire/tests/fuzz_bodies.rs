@@ -49,70 +49,70 @@ const MUTATIONS: usize = 20_000;
 
 #[test]
 fn packet_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("packet", MUTATIONS, packet::run);
+    mutation::run_on_mutated_seeds("packet", MUTATIONS, packet::run);
 }
 
 #[test]
 fn icmp_error_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("icmp_error", MUTATIONS, icmp_error::run);
+    mutation::run_on_mutated_seeds("icmp_error", MUTATIONS, icmp_error::run);
 }
 
 #[test]
 fn vrrp_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("vrrp", MUTATIONS, vrrp::run);
+    mutation::run_on_mutated_seeds("vrrp", MUTATIONS, vrrp::run);
 }
 
 #[test]
 fn arp_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("arp", MUTATIONS, arp::run);
+    mutation::run_on_mutated_seeds("arp", MUTATIONS, arp::run);
 }
 
 #[test]
 fn bfd_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("bfd", MUTATIONS, bfd::run);
+    mutation::run_on_mutated_seeds("bfd", MUTATIONS, bfd::run);
 }
 
 #[test]
 fn dhcp_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("dhcp", MUTATIONS, dhcp::run);
+    mutation::run_on_mutated_seeds("dhcp", MUTATIONS, dhcp::run);
 }
 
 #[test]
 fn igmp_and_mld_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("membership", MUTATIONS, membership::run);
+    mutation::run_on_mutated_seeds("membership", MUTATIONS, membership::run);
 }
 
 #[test]
 fn ndp_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("ndp", MUTATIONS, ndp::run);
+    mutation::run_on_mutated_seeds("ndp", MUTATIONS, ndp::run);
 }
 
 #[test]
 fn heartbeat_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("heartbeat", MUTATIONS, heartbeat::run);
+    mutation::run_on_mutated_seeds("heartbeat", MUTATIONS, heartbeat::run);
 }
 
 #[test]
 fn fabric_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("fabric", MUTATIONS, fabric::run);
+    mutation::run_on_mutated_seeds("fabric", MUTATIONS, fabric::run);
 }
 
 #[test]
 fn fpm_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("fpm", MUTATIONS, fpm::run);
+    mutation::run_on_mutated_seeds("fpm", MUTATIONS, fpm::run);
 }
 
 #[test]
 fn capture_filter_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("capture", MUTATIONS, capture::run);
+    mutation::run_on_mutated_seeds("capture", MUTATIONS, capture::run);
 }
 
 #[test]
 fn svr_metadata_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("svr", MUTATIONS, svr::run);
+    mutation::run_on_mutated_seeds("svr", MUTATIONS, svr::run);
 }
 
 #[test]
 fn extensions_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("extensions", 2_000, extensions::run);
+    mutation::run_on_mutated_seeds("extensions", 2_000, extensions::run);
 }

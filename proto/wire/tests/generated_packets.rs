@@ -12,7 +12,7 @@ use crate::naive::{
 use proptest::collection::vec;
 use proptest::prelude::*;
 use types::{Endpoint, MacAddr};
-use wire::build::{self, FragmentError, NoErrorReason};
+use wire::build::{self, FragmentError, IcmpSuppressionReason};
 use wire::icmp::ErrorCause;
 use wire::packet::{IpPacket, Payload, parse};
 use wire::tcp::TcpFlags;
@@ -141,7 +141,7 @@ fn each_cause_maps_to_the_right_icmp_and_icmpv6_type_and_code() {
 }
 
 /// Tries to build an ICMP error about `frame`, and checks that a refusal leaves no output.
-fn refusal(frame: &[u8], router: IpAddr) -> Result<(), NoErrorReason> {
+fn try_build_icmp_error(frame: &[u8], router: IpAddr) -> Result<(), IcmpSuppressionReason> {
     let mut out = vec![1];
     let packet = parse_ip(frame);
     let refused = build::icmp_error(&mut out, frame, &packet, ErrorCause::NoRoute, router);
@@ -153,24 +153,24 @@ fn refusal(frame: &[u8], router: IpAddr) -> Result<(), NoErrorReason> {
 #[test]
 fn no_icmp_error_for_errors_or_mixed_address_families() {
     let good = udp_spec(ipv4_host(1), ipv4_host(2), 9);
-    assert_eq!(refusal(&good.frame(), ipv4_host(254)), Ok(()));
+    assert_eq!(try_build_icmp_error(&good.frame(), ipv4_host(254)), Ok(()));
     assert_eq!(
-        refusal(&good.frame(), ipv6_host(254)),
-        Err(NoErrorReason::FamilyMismatch)
+        try_build_icmp_error(&good.frame(), ipv6_host(254)),
+        Err(IcmpSuppressionReason::FamilyMismatch)
     );
 
     let about = udp_spec(ipv6_host(1), ipv6_host(2), 9);
     let error = icmp_error_frame(ipv4_host(9), ipv4_host(1), &good.packet());
     assert_eq!(
-        refusal(&error, ipv4_host(254)),
-        Err(NoErrorReason::IsIcmpError)
+        try_build_icmp_error(&error, ipv4_host(254)),
+        Err(IcmpSuppressionReason::IsIcmpError)
     );
     assert_eq!(
-        refusal(
+        try_build_icmp_error(
             &icmp_error_frame(ipv6_host(9), ipv6_host(1), &about.packet()),
             ipv6_host(254)
         ),
-        Err(NoErrorReason::IsIcmpError)
+        Err(IcmpSuppressionReason::IsIcmpError)
     );
     let icmp = |kind| {
         ethernet_frame(&ip_packet(
@@ -184,12 +184,12 @@ fn no_icmp_error_for_errors_or_mixed_address_families() {
     };
     for kind in [4, 5] {
         assert_eq!(
-            refusal(&icmp(kind), ipv4_host(254)),
-            Err(NoErrorReason::IsIcmpError)
+            try_build_icmp_error(&icmp(kind), ipv4_host(254)),
+            Err(IcmpSuppressionReason::IsIcmpError)
         );
     }
     for kind in [0, 8, 13] {
-        assert_eq!(refusal(&icmp(kind), ipv4_host(254)), Ok(()));
+        assert_eq!(try_build_icmp_error(&icmp(kind), ipv4_host(254)), Ok(()));
     }
     let unknown = ethernet_frame(&ip_packet(
         ipv6_host(1),
@@ -200,8 +200,8 @@ fn no_icmp_error_for_errors_or_mixed_address_families() {
         &[100, 0, 0, 0, 0, 0, 0, 0],
     ));
     assert_eq!(
-        refusal(&unknown, ipv6_host(254)),
-        Err(NoErrorReason::IsIcmpError)
+        try_build_icmp_error(&unknown, ipv6_host(254)),
+        Err(IcmpSuppressionReason::IsIcmpError)
     );
 }
 
@@ -211,15 +211,15 @@ fn no_icmp_error_for_multicast_bad_sources_or_later_fragments() {
     let groups = [IpAddr::from([224, 0, 0, 9]), IpAddr::from([255; 4])];
     for group in groups {
         assert_eq!(
-            refusal(&udp_spec(ipv4_host(1), group, 9).frame(), ipv4_host(254)),
-            Err(NoErrorReason::GroupDestination)
+            try_build_icmp_error(&udp_spec(ipv4_host(1), group, 9).frame(), ipv4_host(254)),
+            Err(IcmpSuppressionReason::GroupDestination)
         );
     }
     let mut broadcast = good.frame();
     rewrite::set_macs(&mut broadcast, MacAddr::BROADCAST, SRC_MAC);
     assert_eq!(
-        refusal(&broadcast, ipv4_host(254)),
-        Err(NoErrorReason::GroupDestination)
+        try_build_icmp_error(&broadcast, ipv4_host(254)),
+        Err(IcmpSuppressionReason::GroupDestination)
     );
 
     let nobodies = [
@@ -232,8 +232,8 @@ fn no_icmp_error_for_multicast_bad_sources_or_later_fragments() {
     for nobody in nobodies {
         let frame = udp_spec(nobody.into(), ipv4_host(2), 9).frame();
         assert_eq!(
-            refusal(&frame, ipv4_host(254)),
-            Err(NoErrorReason::InvalidSource)
+            try_build_icmp_error(&frame, ipv4_host(254)),
+            Err(IcmpSuppressionReason::InvalidSource)
         );
     }
     for nobody in [
@@ -243,16 +243,16 @@ fn no_icmp_error_for_multicast_bad_sources_or_later_fragments() {
     ] {
         let frame = udp_spec(IpAddr::from(nobody), ipv6_host(2), 9).frame();
         assert_eq!(
-            refusal(&frame, ipv6_host(254)),
-            Err(NoErrorReason::InvalidSource)
+            try_build_icmp_error(&frame, ipv6_host(254)),
+            Err(IcmpSuppressionReason::InvalidSource)
         );
     }
 
     let pieces = fragment_frame(&udp_spec(ipv4_host(1), ipv4_host(2), 1_000).frame(), 576).unwrap();
-    assert_eq!(refusal(&pieces[0], ipv4_host(254)), Ok(()));
+    assert_eq!(try_build_icmp_error(&pieces[0], ipv4_host(254)), Ok(()));
     assert_eq!(
-        refusal(&pieces[1], ipv4_host(254)),
-        Err(NoErrorReason::LaterFragment)
+        try_build_icmp_error(&pieces[1], ipv4_host(254)),
+        Err(IcmpSuppressionReason::LaterFragment)
     );
 }
 
@@ -436,7 +436,7 @@ proptest! {
             assert_checksums(&out);
             let error = parse_ip(&out);
             prop_assert!(matches!(error.payload, Payload::IcmpError(_)));
-            prop_assert_eq!(build::icmp_error_allowed(&out, &error), Err(NoErrorReason::IsIcmpError));
+            prop_assert_eq!(build::icmp_error_allowed(&out, &error), Err(IcmpSuppressionReason::IsIcmpError));
         }
     }
 }

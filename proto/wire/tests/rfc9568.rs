@@ -24,7 +24,8 @@ const IP_HEADER: IpHeaderFields<Ipv4Addr> = IpHeaderFields {
     ttl: 255,
 };
 const RFC_ADVERT: [u8; 12] = [0x31, 10, 200, 1, 0, 0x64, 0xfc, 0x8e, 10, 0, 0, 1];
-const PSEUDO_SUM_ADVERT: [u8; 12] = [0x31, 10, 200, 1, 0, 0x64, 0x11, 0xfe, 10, 0, 0, 1];
+const ADVERT_WITH_PSEUDO_HEADER_CHECKSUM: [u8; 12] =
+    [0x31, 10, 200, 1, 0, 0x64, 0x11, 0xfe, 10, 0, 0, 1];
 
 fn example_header() -> Header {
     Header {
@@ -66,7 +67,10 @@ fn with_checksum(mut message: Vec<u8>) -> Vec<u8> {
 fn ipv4_checksum_is_accepted_with_or_without_the_pseudo_header() {
     for (message, form) in [
         (RFC_ADVERT, ChecksumForm::Message),
-        (PSEUDO_SUM_ADVERT, ChecksumForm::PseudoHeader),
+        (
+            ADVERT_WITH_PSEUDO_HEADER_CHECKSUM,
+            ChecksumForm::PseudoHeader,
+        ),
     ] {
         let advertisement = parse_with_ttl(255, &message).unwrap();
         assert_eq!(advertisement.header, example_header());
@@ -210,7 +214,7 @@ fn advertisement_frame_has_the_virtual_mac_and_required_ip_fields() {
         form,
     )
     .unwrap();
-    assert_eq!(frame[34..], PSEUDO_SUM_ADVERT);
+    assert_eq!(frame[34..], ADVERT_WITH_PSEUDO_HEADER_CHECKSUM);
 
     let (carrier, message) = v6_example();
     let addresses = ["fe80::1".parse().unwrap(), "2001:db8::1".parse().unwrap()];

@@ -39,7 +39,7 @@ fn cleartext_forward_metadata_matches_the_example_bytes() {
 #[test]
 fn reverse_metadata_matches_the_example_bytes() {
     let attributes = Attributes {
-        reverse: forward_attributes().forward.map(|key| key.reversed()),
+        reverse_key: forward_attributes().forward_key.map(|key| key.reversed()),
         uuid: forward_attributes().uuid,
         source_router: Some("hub-1"),
         security_policy: Some("peer-sec"),
@@ -181,11 +181,11 @@ proptest! {
     fn metadata_round_trips_and_matches_a_reference_tlv_reader(
         (src, dst) in any_endpoint_pair(),
         protocol in prop::sample::select(vec![1, 6, 17, 58]),
-        (is_forward, restarted_ms) in any::<(bool, Option<u32>)>(),
+        (is_forward, since_restart_ms) in any::<(bool, Option<u32>)>(),
         tenant in option::of("\\PC{1,60}"),
-        (uuid, waypoint_moves, sent_us) in any::<(Option<u128>, Option<u32>, Option<u64>)>(),
+        (uuid, endpoint_change_count, sent_us) in any::<(Option<u128>, Option<u32>, Option<u64>)>(),
         view in option::of(any_endpoint_pair()),
-        (sequence, second) in any::<(Option<u64>, Option<core::num::NonZeroU32>)>(),
+        (duplicate_sequence, second) in any::<(Option<u64>, Option<core::num::NonZeroU32>)>(),
         iv: Option<[u8; 16]>,
         data: Vec<u8>,
     ) {
@@ -193,23 +193,23 @@ proptest! {
         let port = if protocol.is_icmp() { 0 } else { dst.port };
         let context = FlowKey { src, dst: Endpoint { port, ..dst }, protocol };
         let attributes = Attributes {
-            forward: is_forward.then_some(context),
-            reverse: (!is_forward).then_some(context.reversed()),
+            forward_key: is_forward.then_some(context),
+            reverse_key: (!is_forward).then_some(context.reversed()),
             tenant: tenant.as_deref(),
             uuid,
-            waypoint_moves,
+            endpoint_change_count,
             duplicate_path: second.map(types::peering::PathId),
-            sender_view: view.map(|(own, peer)| WaypointPair { own, peer }),
+            endpoints_seen_by_sender: view.map(|(own, peer)| WaypointPair { own, peer }),
             ..Attributes::default()
         };
-        let header = Header { sequence, sent_us, restarted_ms, ..header_with_key_id() };
+        let header = Header { duplicate_sequence, sent_us, since_restart_ms, ..header_with_key_id() };
         let (key, mut bytes, mut buffer) = (test_key(), Vec::new(), Vec::new());
         write(&mut bytes, &header, &attributes, iv.map(|iv| (&key, iv)))?;
         bytes.extend(&data);
 
         let block = MetadataBlock::read(&bytes)?;
         let clear = if iv.is_some() { key.decrypt(block.attributes, &mut buffer)? } else { block.attributes };
-        prop_assert_eq!((block.header, Attributes::read(clear)?, block.rest), (header, attributes, &data[..]));
+        prop_assert_eq!((block.header, Attributes::read(clear)?, block.following_bytes), (header, attributes, &data[..]));
 
         let found = parse_tlvs_naively(clear);
         let value = |kind| found.iter().find(|(it, _)| *it == kind).map(|(_, value)| value.to_vec());
@@ -249,14 +249,14 @@ fn assert_matches_example(
     });
     assert_eq!(Attributes::read(clear.unwrap()).as_ref(), Ok(attributes));
     assert_eq!(
-        (block.header, block.rest),
+        (block.header, block.following_bytes),
         (header, &[hex(data), hex(tag)].concat()[..])
     );
 }
 
 fn forward_attributes() -> Attributes<'static> {
     Attributes {
-        forward: Some(FlowKey {
+        forward_key: Some(FlowKey {
             src: Endpoint::new([192, 0, 2, 10].into(), 40_000),
             dst: Endpoint::new([198, 51, 100, 53].into(), 53),
             protocol: Protocol::UDP,

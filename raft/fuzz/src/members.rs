@@ -76,7 +76,7 @@ fn fuzz_join(fixture: &JoinFixture, flags: u8, input: &mut FuzzInput<'_>) -> boo
     };
     match fixture.join(request.clone()) {
         Err(failure) => {
-            let after = fixture.protected_state();
+            let after = fixture.control_state_summary();
             assert_eq!(after, fixture.baseline, "{failure}: {request:?}");
             assert!(failure.to_string().len() < 400, "{failure}");
             assert!(!failure.to_string().contains(char::is_control), "{failure}");
@@ -115,7 +115,7 @@ fn fuzz_renewal(fixture: &JoinFixture, flags: u8, input: &mut FuzzInput<'_>) -> 
     let id = NodeId(if flags & 8 == 0 { 2 } else { input.read_u8() });
     if let Err(failure) = fixture.renew_certificate(id, request.clone()) {
         assert_eq!(
-            fixture.protected_state(),
+            fixture.control_state_summary(),
             fixture.baseline,
             "{failure}: {request:?}"
         );

@@ -6,7 +6,7 @@ use ha::NodeRole;
 use ha::report::{CommittedTable, DirectionStats, DriftStats, StatusReport};
 use ha::verdict::{NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, evaluate_verdict};
 use raft_state::Versioned;
-use types::{Digest, Epoch, Name, Revision};
+use types::{Epoch, Name, Revision, SessionTableDigest};
 
 use super::input::FuzzInput;
 use super::notice::StatusMessage;
@@ -39,7 +39,7 @@ pub fn run(data: &[u8]) {
         groups: Vec::new(),
         failed_drills: Vec::new(),
         is_fabric_down: false,
-        sees_other_router: false,
+        sees_other_vrrp_router: false,
         maintenance: Vec::new(),
         local: healthy_node_facts("a", NodeRole::Active),
         peer: Some(PeerFacts {
@@ -54,7 +54,7 @@ pub fn run(data: &[u8]) {
         }),
         witness: None,
         links: Vec::new(),
-        state_matches: Some(flags & 4 == 0),
+        committed_tables_match: Some(flags & 4 == 0),
         candidates: Vec::new(),
         overdue_standby: None,
     });
@@ -90,7 +90,7 @@ fn fuzzed_status_report(flags: u8, input: &mut FuzzInput<'_>) -> StatusReport {
             applied: input.read_biased_number(),
             ..CommittedTable::default()
         },
-        installed: Digest::default(),
+        installed: SessionTableDigest::default(),
         drift: DriftStats::default(),
         outbound: DirectionStats::default(),
         inbound: DirectionStats::default(),

@@ -24,7 +24,7 @@ const SECS_PER_DAY: u64 = 86_400;
 pub(crate) const MAX_EXPIRY_UNIX_S: u64 = 221_845_392_000;
 
 /// The cluster's certificate authority (CA), which signs member certificates.
-pub struct Authority {
+pub struct CertificateAuthority {
     cluster: DnsLabel,
     certificate: Certificate,
     issuer: Issuer<'static, KeyPair>,
@@ -53,7 +53,7 @@ pub enum AuthorityError {
     DateOutOfRange(u64),
 }
 
-impl Authority {
+impl CertificateAuthority {
     /// Validity period of the CA certificate in seconds: 20 years, to outlast the hardware.
     pub const CA_LIFETIME_SECS: u64 = 20 * 365 * SECS_PER_DAY;
     /// Validity period of a member certificate in seconds. It is renewed after two thirds, so a member can be off for
@@ -74,7 +74,7 @@ impl Authority {
         })
     }
 
-    /// Loads a CA from the values of [`Authority::certificate`] and [`Authority::key_pem`].
+    /// Loads a CA from the values of [`CertificateAuthority::certificate`] and [`CertificateAuthority::key_pem`].
     pub fn from_pem(
         cluster: DnsLabel,
         certificate: Certificate,
@@ -150,7 +150,7 @@ impl Authority {
 }
 
 /// Formats the CA for debugging, without its private key.
-impl fmt::Debug for Authority {
+impl fmt::Debug for CertificateAuthority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Authority")
             .field("cluster", &self.cluster)
@@ -207,7 +207,7 @@ mod tests {
 
     #[test]
     fn member_certificate_is_valid_only_for_its_member_and_cluster() {
-        let authority = Authority::generate(label("west"), NOW_UNIX_S).unwrap();
+        let authority = CertificateAuthority::generate(label("west"), NOW_UNIX_S).unwrap();
         let request = MemberKey::generate()
             .unwrap()
             .certificate_request(&subject("west", "a"))
@@ -231,12 +231,16 @@ mod tests {
 
     #[test]
     fn ca_round_trips_through_pem_and_rejects_a_mismatched_key() {
-        let authority = Authority::generate(label("west"), NOW_UNIX_S).unwrap();
+        let authority = CertificateAuthority::generate(label("west"), NOW_UNIX_S).unwrap();
         let pem = authority.certificate().to_pem();
         let certificate = Certificate::all_from_pem(pem.as_bytes()).unwrap().remove(0);
         assert_eq!(&certificate, authority.certificate());
-        let again =
-            Authority::from_pem(label("west"), certificate.clone(), &authority.key_pem()).unwrap();
+        let again = CertificateAuthority::from_pem(
+            label("west"),
+            certificate.clone(),
+            &authority.key_pem(),
+        )
+        .unwrap();
         let key = MemberKey::generate().unwrap();
         let request = key.certificate_request(&subject("west", "a")).unwrap();
         assert!(
@@ -245,9 +249,9 @@ mod tests {
                 .is_ok()
         );
 
-        let other = Authority::generate(label("west"), NOW_UNIX_S).unwrap();
+        let other = CertificateAuthority::generate(label("west"), NOW_UNIX_S).unwrap();
         assert!(matches!(
-            Authority::from_pem(label("west"), certificate, &other.key_pem()),
+            CertificateAuthority::from_pem(label("west"), certificate, &other.key_pem()),
             Err(AuthorityError::KeyMismatch(_))
         ));
     }
@@ -255,7 +259,7 @@ mod tests {
     #[test]
     fn two_cas_with_the_same_cluster_id_have_different_fingerprints() {
         let [first, second] =
-            [(), ()].map(|()| Authority::generate(label("west"), NOW_UNIX_S).unwrap());
+            [(), ()].map(|()| CertificateAuthority::generate(label("west"), NOW_UNIX_S).unwrap());
         assert_ne!(
             first.certificate().fingerprint(),
             second.certificate().fingerprint()
@@ -266,7 +270,7 @@ mod tests {
     fn out_of_range_certificate_date_is_refused() {
         let far = u64::MAX;
         assert!(matches!(
-            Authority::generate(label("west"), far),
+            CertificateAuthority::generate(label("west"), far),
             Err(AuthorityError::DateOutOfRange(_))
         ));
     }

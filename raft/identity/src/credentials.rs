@@ -17,7 +17,7 @@ use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use crate::certificate::Certificate;
-use crate::postdated::AllowPostdated;
+use crate::postdated::NotYetValidCertVerifier;
 use crate::proof::{self, CaKeyProof, ChainResolver};
 
 /// The ALPN protocol ID of HTTP/2, which gRPC uses.
@@ -27,7 +27,7 @@ const ALPN_HTTP_2: &[u8] = b"h2";
 #[derive(Clone, Debug)]
 pub struct Credentials {
     certificate: Certificate,
-    authorities: Vec<Certificate>,
+    ca_certificates: Vec<Certificate>,
     chain: Arc<CertifiedKey>,
     ca_key_proof: Option<CaKeyProof>,
     server_config: Arc<ServerConfig>,
@@ -81,13 +81,17 @@ impl Credentials {
 
     /// Adds this node's proof that it holds the CA key. Such a node also accepts postdated certificates.
     pub fn with_ca_key_proof(self, proof: Option<CaKeyProof>) -> Result<Self, CredentialsError> {
-        Self::new(self.certificate, self.chain, self.authorities, proof)
+        Self::new(self.certificate, self.chain, self.ca_certificates, proof)
     }
 
     /// Returns new credentials with the certificate and key in `pem`, keeping the trusted CAs and the proof of the CA
     /// key.
     pub fn with_new_certificate(&self, pem: &str) -> Result<Self, CredentialsError> {
-        let authorities: String = self.authorities.iter().map(Certificate::to_pem).collect();
+        let authorities: String = self
+            .ca_certificates
+            .iter()
+            .map(Certificate::to_pem)
+            .collect();
         Self::from_pem(authorities.as_bytes(), pem.as_bytes(), pem.as_bytes())?
             .with_ca_key_proof(self.ca_key_proof.clone())
     }
@@ -95,7 +99,7 @@ impl Credentials {
     fn new(
         certificate: Certificate,
         chain: Arc<CertifiedKey>,
-        authorities: Vec<Certificate>,
+        ca_certificates: Vec<Certificate>,
         ca_key_proof: Option<CaKeyProof>,
     ) -> Result<Self, CredentialsError> {
         let unusable = CredentialsError::UnusableKeyPair;
@@ -103,7 +107,7 @@ impl Credentials {
             |error: &dyn std::fmt::Display| CredentialsError::InvalidCa(error.to_string());
         let provider = Arc::new(default_provider());
         let shown = Arc::new(ChainResolver::new(Arc::clone(&chain), ca_key_proof.clone()));
-        let roots = Arc::new(root_store(&authorities).map_err(|error| refused(&error))?);
+        let roots = Arc::new(root_store(&ca_certificates).map_err(|error| refused(&error))?);
         let mut clients =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
                 // A joining node has no certificate yet. The RPC service limits what it may request.
@@ -116,8 +120,8 @@ impl Credentials {
                 .build()
                 .map_err(|error| refused(&error))?;
         if ca_key_proof.is_some() {
-            clients = Arc::new(AllowPostdated(clients));
-            servers = Arc::new(AllowPostdated(servers));
+            clients = Arc::new(NotYetValidCertVerifier(clients));
+            servers = Arc::new(NotYetValidCertVerifier(servers));
         }
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])
@@ -133,7 +137,7 @@ impl Credentials {
         client.alpn_protocols = vec![ALPN_HTTP_2.to_vec(), proof::PROOF_REQUEST_ALPN.to_vec()];
         Ok(Self {
             certificate,
-            authorities,
+            ca_certificates,
             chain,
             ca_key_proof,
             server_config: Arc::new(server),
@@ -147,8 +151,8 @@ impl Credentials {
     }
 
     /// The trusted CA certificates.
-    pub fn authorities(&self) -> &[Certificate] {
-        &self.authorities
+    pub fn ca_certificates(&self) -> &[Certificate] {
+        &self.ca_certificates
     }
 
     /// The TLS configuration for incoming connections. A client certificate is optional, and verified if presented.

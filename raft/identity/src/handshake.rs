@@ -15,7 +15,7 @@ use types::Fingerprint;
 use crate::certificate::Certificate;
 use crate::credentials::{client_builder, root_store};
 use crate::digest::fingerprint;
-use crate::subject::shared_node_name;
+use crate::subject::dns_name_of_all_nodes;
 use crate::token::Token;
 
 /// Returns the TLS configuration and server name with which a joining node connects to the token's cluster. The client
@@ -33,7 +33,7 @@ pub fn join_client_config(
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
     client.alpn_protocols.push(b"h2".to_vec());
-    let name = ServerName::try_from(shared_node_name(&token.cluster))
+    let name = ServerName::try_from(dns_name_of_all_nodes(&token.cluster))
         .map_err(|error| Error::General(error.to_string()))?;
     Ok((Arc::new(client), name))
 }

@@ -22,7 +22,7 @@ mod subject;
 mod token;
 mod validity;
 
-pub use authority::{Authority, AuthorityError};
+pub use authority::{AuthorityError, CertificateAuthority};
 pub use certificate::{Certificate, NotACertificate};
 pub use credentials::{Credentials, CredentialsError, root_store};
 pub use digest::{fingerprint, generate_heartbeat_key, random_bytes};

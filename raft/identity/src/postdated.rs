@@ -16,14 +16,14 @@ use crate::validity::Validity;
 /// Wraps a TLS certificate verifier so that it accepts certificates that are not yet valid: it verifies at the later of
 /// the current time and their start date.
 #[derive(Debug)]
-pub(crate) struct AllowPostdated<V: ?Sized>(pub(crate) Arc<V>);
+pub(crate) struct NotYetValidCertVerifier<V: ?Sized>(pub(crate) Arc<V>);
 
 fn verification_time(certificate: &CertificateDer<'_>, now: UnixTime) -> UnixTime {
     let from = Validity::from_der(certificate).map_or(0, |it| it.from);
     UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs().max(from)))
 }
 
-impl ServerCertVerifier for AllowPostdated<dyn ServerCertVerifier> {
+impl ServerCertVerifier for NotYetValidCertVerifier<dyn ServerCertVerifier> {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,
@@ -59,7 +59,7 @@ impl ServerCertVerifier for AllowPostdated<dyn ServerCertVerifier> {
     }
 }
 
-impl ClientCertVerifier for AllowPostdated<dyn ClientCertVerifier> {
+impl ClientCertVerifier for NotYetValidCertVerifier<dyn ClientCertVerifier> {
     fn verify_client_cert(
         &self,
         leaf: &CertificateDer<'_>,

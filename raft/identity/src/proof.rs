@@ -17,7 +17,7 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use types::MemberKind;
 
-use crate::authority::{Authority, MAX_EXPIRY_UNIX_S};
+use crate::authority::{CertificateAuthority, MAX_EXPIRY_UNIX_S};
 use crate::certificate::Certificate;
 use crate::key::MemberKey;
 use crate::subject::Subject;
@@ -42,7 +42,7 @@ pub struct CaKeyProof(CertifiedKey);
 
 impl CaKeyProof {
     /// Signs a proof of the CA key for `node`; `None` if the system cannot generate a key.
-    pub fn new(authority: &Authority, node: &Subject) -> Option<Self> {
+    pub fn new(authority: &CertificateAuthority, node: &Subject) -> Option<Self> {
         let key = MemberKey::generate().ok()?;
         let request = key.certificate_request(node).ok()?;
         let certificate = authority
@@ -61,7 +61,7 @@ pub struct PresentedIdentity {
     /// The member certificate that the TLS peer presented.
     pub certificate: Certificate,
     /// Whether the chain starts with a proof that the TLS peer holds the CA key.
-    pub has_proof: bool,
+    pub has_ca_key_proof: bool,
 }
 
 impl PresentedIdentity {
@@ -70,11 +70,11 @@ impl PresentedIdentity {
         let read =
             |index: usize| Certificate::from_der(chain.get(index)?.clone().into_owned()).ok();
         let first = read(0)?;
-        let has_proof = first.validity() == PROOF_VALIDITY;
-        let certificate = if has_proof { read(1)? } else { first };
+        let has_ca_key_proof = first.validity() == PROOF_VALIDITY;
+        let certificate = if has_ca_key_proof { read(1)? } else { first };
         Some(Self {
             certificate,
-            has_proof,
+            has_ca_key_proof,
         })
     }
 }

@@ -14,7 +14,9 @@ use types::{Instant, NodeId};
 use super::commit_stall::CommitStallDetector;
 use super::config::raft_config;
 use super::log_conflict::LogConflict;
-use crate::group::{Group, LogId, MemberId, StoredMembership, TypeConfig, Vote, stable_voters};
+use crate::group::{
+    Group, LogId, MemberId, StoredMembership, TypeConfig, Vote, voters_in_all_joint_configs,
+};
 use crate::network::{ClientFactory, LeadershipWatcher, Network};
 use crate::peers::local::LocalState;
 use crate::store::{LogStore, RaftHandle, StateMachine};
@@ -69,7 +71,7 @@ impl<G: Group> RaftInstance<G> {
     ) -> Result<Self, String> {
         let local = Arc::clone(&clients.local);
         let (id, generation) = (clients.id, clients.generation);
-        let witness_order = clients.witness_order.clone();
+        let witness_order = clients.witness_send_gate.clone();
         let config = raft_config(G::NAME, &local).map_err(|error| error.to_string())?;
         local.quiet_mode.reset(G::NAME);
         let leadership = LeadershipWatcher::<G>::default();
@@ -82,7 +84,7 @@ impl<G: Group> RaftInstance<G> {
                 .await
                 .map_err(|error| error.to_string())?;
         leadership.observe(&raft);
-        witness_order.use_voters_of(&raft, id.to_u64());
+        witness_order.track_voters_of(&raft, id.to_u64());
         raft.runtime_config().elect(!local.is_witness());
         Ok(Self {
             raft,
@@ -122,7 +124,7 @@ impl<G: Group> RaftInstance<G> {
 
     /// The voters of the committed membership. During a membership change, only those in both configurations.
     pub(crate) fn voters(&self) -> impl Iterator<Item = MemberId> + use<G> {
-        let voters = stable_voters::<G>(&self.committed_membership());
+        let voters = voters_in_all_joint_configs::<G>(&self.committed_membership());
         voters.into_iter().filter_map(MemberId::from_u64)
     }
 
@@ -134,7 +136,7 @@ impl<G: Group> RaftInstance<G> {
 
     /// Whether this instance is a voter in the committed membership.
     pub(crate) fn is_voter(&self) -> bool {
-        stable_voters::<G>(&self.committed_membership()).contains(&self.id.to_u64())
+        voters_in_all_joint_configs::<G>(&self.committed_membership()).contains(&self.id.to_u64())
     }
 
     /// Whether this instance is a voter and has applied the log up to the committed membership entry.

@@ -11,7 +11,7 @@ use types::Instant;
 
 use super::instance::RaftInstance;
 use super::propose::leader::propose_locally;
-use super::slot::InstanceSlot;
+use super::slot::CurrentRaftInstance;
 use crate::error::ProposeError;
 use crate::group::{Group, MemberId};
 use crate::network::{ClientFactory, ProposeReply, RpcOutcome, WitnessSendGate, forward_proposal};
@@ -37,7 +37,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Proposer<G: Group> {
     pub(crate) local: Arc<LocalState>,
     pub(crate) peers: SharedTransport,
-    pub(crate) slot: Arc<InstanceSlot<G>>,
+    pub(crate) slot: Arc<CurrentRaftInstance<G>>,
 }
 
 impl<G: Group> Proposer<G> {
@@ -180,7 +180,7 @@ impl<G: Group> Proposer<G> {
             id: running.id,
             generation: running.generation,
             // These clients send no log entries, so they need no witness ordering.
-            witness_order: WitnessSendGate::new(None),
+            witness_send_gate: WitnessSendGate::new(None),
         }
     }
 }

@@ -13,18 +13,18 @@ use openraft::{Instant as _, ServerState};
 use types::Instant;
 
 use super::instance::RaftInstance;
-use super::slot::InstanceSlot;
+use super::slot::CurrentRaftInstance;
 use crate::group::{Group, MemberId, Vote};
 use crate::peers::local::LocalState;
-use crate::peers::quiet::{QUIET_INTERVAL, QuietPeriod};
+use crate::peers::quiet::{IdlePeriod, QUIET_INTERVAL};
 use crate::plan::MemberKind;
 
 /// The vote, role and last log index of an instance. They do not change in an idle group.
-type ActivityMarker<G> = (Vote<G>, ServerState, Option<u64>);
+type VoteRoleAndLastIndex<G> = (Vote<G>, ServerState, Option<u64>);
 
 /// Turns the heartbeat and election timers of each instance in `slot` off while the group is idle, and on again. Runs
 /// until dropped.
-pub(crate) async fn run_quiet_mode<G: Group>(slot: Arc<InstanceSlot<G>>, has_streams: bool) {
+pub(crate) async fn run_quiet_mode<G: Group>(slot: Arc<CurrentRaftInstance<G>>, has_streams: bool) {
     let mut instances = slot.subscribe();
     loop {
         let running = Option::clone(&instances.get_and_update());
@@ -61,9 +61,9 @@ impl<G: Group> RaftInstance<G> {
                 () = clock.wait_until(deadline) => quiet.end(G::NAME),
                 () = clock.wait_until(Some(tick)) => {
                     tick = clock.next_tick(QUIET_INTERVAL);
-                    let activity = Some(self.activity_marker());
+                    let activity = Some(self.vote_role_and_last_index());
                     let is_idle = std::mem::replace(&mut at_last_tick, activity) == activity;
-                    if is_idle && has_streams && self.may_be_quiet(period) {
+                    if is_idle && has_streams && self.may_enter_idle_mode(period) {
                         quiet.extend(G::NAME);
                         let _has_stopped = self.raft.trigger().heartbeat().await;
                     } else if self.raft.is_leader() {
@@ -76,9 +76,11 @@ impl<G: Group> RaftInstance<G> {
 
     /// Turns openraft's heartbeat and election timers off if `period` is quiet (idle), and on otherwise. Returns when
     /// the next quiet heartbeat is overdue or, after the period, when elections may resume.
-    fn set_timers(&self, period: QuietPeriod) -> Option<Instant> {
+    fn set_timers(&self, period: IdlePeriod) -> Option<Instant> {
         let timing = self.local.timing.for_group(G::NAME);
-        let lease_end = period.contact_until.map(|at| at + timing.election_max);
+        let lease_end = period
+            .assume_leader_contact_until
+            .map(|at| at + timing.election_max);
         let deadline = if period.is_quiet {
             lease_end
         } else {
@@ -97,20 +99,20 @@ impl<G: Group> RaftInstance<G> {
         deadline
     }
 
-    fn activity_marker(&self) -> ActivityMarker<G> {
+    fn vote_role_and_last_index(&self) -> VoteRoleAndLastIndex<G> {
         self.read_metrics(|it| (it.vote, it.state, it.last_log_index))
     }
 
     /// Waits until the vote, role or last log index changes, or the instance stops. Cancel safe.
     async fn activity_changed(&self) {
         let mut metrics = self.raft.metrics();
-        let known = self.activity_marker();
-        while metrics.changed().await.is_ok() && self.activity_marker() == known {}
+        let known = self.vote_role_and_last_index();
+        while metrics.changed().await.is_ok() && self.vote_role_and_last_index() == known {}
     }
 
     /// Whether the group may enter quiet (idle) mode: this instance leads, and every member votes, has the whole log,
     /// replies and permits the mode.
-    fn may_be_quiet(&self, period: QuietPeriod) -> bool {
+    fn may_enter_idle_mode(&self, period: IdlePeriod) -> bool {
         let local: &LocalState = &self.local;
         let (last, matched) = {
             let metrics = self.raft.metrics();
@@ -143,14 +145,14 @@ impl<G: Group> RaftInstance<G> {
 
     /// On the leader, leaves quiet (idle) mode and waits up to one heartbeat interval for a renewed leader lease.
     /// Without one, openraft refuses writes and grants votes. Cancel safe.
-    pub(crate) async fn leave_quiet_mode(&self) {
+    pub(crate) async fn leave_idle_mode(&self) {
         if !self.raft.is_leader() {
             return;
         }
         let (quiet, clock) = (&self.local.quiet_mode, self.local.clock);
         let timing = self.local.timing.for_group(G::NAME);
         quiet.end(G::NAME);
-        let ended_at = quiet.period(G::NAME).contact_until;
+        let ended_at = quiet.period(G::NAME).assume_leader_contact_until;
         let deadline = ended_at.map_or(Instant::START, |at| at + timing.heartbeat_interval);
         if deadline <= clock.now() || self.has_quorum_alone() {
             return;

@@ -23,7 +23,7 @@ const WITNESS_CONFLICT_MESSAGE: &str = "it has log entries that the leader lacks
 
 /// Holds the current Raft instance of one group, and the time of the last contact with its leader.
 #[derive(Default)]
-pub(crate) struct InstanceSlot<G: Group> {
+pub(crate) struct CurrentRaftInstance<G: Group> {
     current: watch::Sender<Option<RaftInstance<G>>>,
     stop_reason: watch::Sender<Option<String>>,
     /// The time of the last message from a leader, in nanoseconds of the node's clock; 0 for never.
@@ -34,7 +34,7 @@ pub(crate) struct InstanceSlot<G: Group> {
     pub(crate) membership_lock: tokio::sync::Mutex<()>,
 }
 
-impl<G: Group> InstanceSlot<G> {
+impl<G: Group> CurrentRaftInstance<G> {
     pub(crate) fn running_instance(&self) -> Option<RaftInstance<G>> {
         self.current.cloned()
     }
@@ -89,7 +89,7 @@ impl<G: Group> InstanceSlot<G> {
     }
 
     /// On a witness, the fault message if its log persistently conflicts with the leader's.
-    pub(crate) fn witness_conflict_fault(&self, local: &LocalState) -> Option<String> {
+    pub(crate) fn witness_log_conflict_message(&self, local: &LocalState) -> Option<String> {
         let running = self.running_instance().filter(|_| local.is_witness())?;
         let vote = running.raft.metrics().borrow_watched().vote;
         let is_persistent = running.has_log_conflict(&vote, local.clock.now());
@@ -116,7 +116,11 @@ impl<G: Group> InstanceSlot<G> {
             return Health::Stopped(reason);
         }
         let is_recent = |at: Instant| now.saturating_since(at) < timeout;
-        let quiet_until = running.local.quiet_mode.period(G::NAME).contact_until;
+        let quiet_until = running
+            .local
+            .quiet_mode
+            .period(G::NAME)
+            .assume_leader_contact_until;
         let was_quiet = quiet_until.is_some_and(is_recent);
         let metrics = running.raft.metrics();
         let metrics = metrics.borrow_watched();

@@ -9,8 +9,8 @@ use raft_state::{Checksum, ClusterGeneration, Incarnation, StateGeneration};
 use types::{Name, NodeId};
 
 use super::health::Health;
-use super::slot::InstanceSlot;
-use crate::group::{Group, GroupName, MemberId, StoredMembership, stable_voters};
+use super::slot::CurrentRaftInstance;
+use crate::group::{Group, GroupName, MemberId, StoredMembership, voters_in_all_joint_configs};
 use crate::peers::local::LocalState;
 use crate::plan::{Member, MemberKind};
 
@@ -131,7 +131,7 @@ impl MemberRole {
 
 /// Collects the status of the group in `slot`. A leader that was silent for `timeout` counts as lost.
 pub(crate) fn collect_group_status<G: Group>(
-    slot: &InstanceSlot<G>,
+    slot: &CurrentRaftInstance<G>,
     local: &LocalState,
     timeout: Duration,
     checksum: Checksum,
@@ -177,7 +177,7 @@ pub(crate) fn collect_group_status<G: Group>(
         known.membership = metrics.committed_membership_config.as_ref().clone();
         known.local_id = Some(running.id);
     }
-    let view = local.roster.current();
+    let view = local.member_list.current();
     let status_of = |member| member_status(member, local, &known);
     status.members = view.members().iter().map(status_of).collect();
     status
@@ -205,7 +205,7 @@ struct MembershipView<G: Group> {
 
 impl<G: Group> MembershipView<G> {
     /// Whether a later incarnation of the member `id` is running, so that the vote of `id` can no longer be cast.
-    fn is_superseded(&self, id: u64, local: &LocalState) -> bool {
+    fn has_newer_incarnation(&self, id: u64, local: &LocalState) -> bool {
         MemberId::from_u64(id).is_some_and(|id| {
             let local_id = self.local_id.filter(|local_id| local_id.node == id.node);
             local_id.map_or_else(
@@ -222,10 +222,10 @@ fn member_status<G: Group>(
     known: &MembershipView<G>,
 ) -> MemberStatus {
     let of_node = |id: &u64| MemberId::from_u64(*id).is_some_and(|id| id.node == member.id);
-    let voters = stable_voters::<G>(&known.membership);
+    let voters = voters_in_all_joint_configs::<G>(&known.membership);
     let mut of_member = voters.into_iter().filter(of_node);
     // While a restarted member rejoins, its previous incarnation may still be a voter.
-    let voter = of_member.find(|id| !known.is_superseded(*id, local));
+    let voter = of_member.find(|id| !known.has_newer_incarnation(*id, local));
     let membership = known.membership.membership();
     let learner = membership.non_write_voter_ids().find(of_node);
     let id = voter.or(learner);
@@ -241,7 +241,7 @@ fn member_status<G: Group>(
             (None, None) => MemberRole::Absent,
         },
         incarnation: id.and_then(MemberId::from_u64).map(|id| id.incarnation),
-        software: local.software_of(member.id),
+        software: local.software_version_of(member.id),
         last_seen_ago: local.last_seen_ago(member.id),
         acknowledged_ago: id.and_then(|id| local.time_since_ack((G::NAME, id))),
         match_index: id.and_then(|id| known.match_indexes.get(&id).copied()),
@@ -288,7 +288,7 @@ mod tests {
             ),
             match_indexes: BTreeMap::new(),
         };
-        let view = local.roster.current();
+        let view = local.member_list.current();
         let mut members = view.members().iter();
         let witness = members.find(|member| member.id == WITNESS).unwrap();
         member_status(witness, local, &known).role

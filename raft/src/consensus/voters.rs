@@ -14,8 +14,8 @@ use raft_state::Incarnation;
 
 use super::instance::RaftInstance;
 use super::propose::Proposer;
-use super::slot::InstanceSlot;
-use crate::group::{Group, MemberId, stable_voters};
+use super::slot::CurrentRaftInstance;
+use crate::group::{Group, MemberId, voters_in_all_joint_configs};
 use crate::network::{GroupJoinReply, request_group_join};
 
 /// The timeout for a learner to catch up with the log, and separately for its promotion to voter. On expiry the joining
@@ -28,7 +28,7 @@ pub(crate) const QUICK_RPC_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// On the leader, adds `joiner` as a learner and promotes it to voter once it has caught up.
 pub(crate) async fn admit_as_voter<G: Group>(
-    slot: &InstanceSlot<G>,
+    slot: &CurrentRaftInstance<G>,
     running: &RaftInstance<G>,
     joiner: MemberId,
 ) -> GroupJoinReply {
@@ -36,7 +36,7 @@ pub(crate) async fn admit_as_voter<G: Group>(
     if !raft.is_leader() {
         return GroupJoinReply::NotLeader;
     }
-    if !local.roster.current().may_join(joiner.node) {
+    if !local.member_list.current().may_join(joiner.node) {
         tracing::debug!(group = %G::NAME, node = %joiner.node, "group join refused: not a member");
         return GroupJoinReply::RetryLater;
     }
@@ -51,10 +51,10 @@ pub(crate) async fn admit_as_voter<G: Group>(
         return GroupJoinReply::StaleIncarnation;
     }
     let id = joiner.to_u64();
-    if stable_voters::<G>(&running.committed_membership()).contains(&id) {
+    if voters_in_all_joint_configs::<G>(&running.committed_membership()).contains(&id) {
         return GroupJoinReply::IsVoter;
     }
-    running.leave_quiet_mode().await;
+    running.leave_idle_mode().await;
     // Use the latest membership, committed or not; an older one would undo another change. If an interrupted change
     // left a joint configuration, use its second voter set, which completes that change.
     let membership = running.newest_membership();
@@ -141,7 +141,10 @@ fn stale_incarnation_message(later: Incarnation, joiner: MemberId) -> String {
 
 /// Requests that the local member becomes a voter. If it is the leader, it admits itself: that completes a membership
 /// change which the previous leader left unfinished.
-pub(crate) async fn request_admission<G: Group>(proposer: &Proposer<G>, running: &RaftInstance<G>) {
+pub(crate) async fn request_promotion_to_voter<G: Group>(
+    proposer: &Proposer<G>,
+    running: &RaftInstance<G>,
+) {
     if running.raft.is_leader() {
         admit_as_voter(&proposer.slot, running, running.id).await;
     } else {

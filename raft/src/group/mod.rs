@@ -22,7 +22,7 @@ pub(crate) use self::member_id::MemberId;
 use self::probe::StateView;
 
 /// Identifies a configuration commit for tracing: the revision that it creates, and its Unix time in milliseconds.
-pub(crate) type CommitKey = (types::Revision, u64);
+pub(crate) type CommitTraceKey = (types::Revision, u64);
 
 /// Identifies one of the two Raft groups.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -79,7 +79,7 @@ pub(crate) trait Group:
         None
     }
     /// Identifies `command` for tracing, if it commits a configuration.
-    fn commit_key(_command: &Self::Command) -> Option<CommitKey> {
+    fn commit_key(_command: &Self::Command) -> Option<CommitTraceKey> {
         None
     }
     /// The approximate encoded size of `command` in bytes.
@@ -151,7 +151,7 @@ impl Group for ControlGroup {
         }
     }
 
-    fn commit_key(command: &ControlCommand) -> Option<CommitKey> {
+    fn commit_key(command: &ControlCommand) -> Option<CommitTraceKey> {
         if let ControlCommand::SetConfig {
             base, at_unix_ms, ..
         }
@@ -384,7 +384,7 @@ pub(crate) type Vote<G> = VoteOf<TypeConfig<G>>;
 pub(crate) type Entry<G> = openraft::alias::EntryOf<TypeConfig<G>>;
 pub(crate) type AppendRequest<G> = openraft::raft::AppendEntriesRequest<TypeConfig<G>>;
 pub(crate) type SnapshotMeta<G> = SnapshotMetaOf<TypeConfig<G>>;
-pub(crate) type SnapshotOf<G> =
+pub(crate) type GroupSnapshot<G> =
     Snapshot<CommittedLeaderIdOf<TypeConfig<G>>, Membership, <G as Group>::State>;
 pub(crate) type StoredMembership<G> = StoredMembershipOf<TypeConfig<G>>;
 
@@ -405,7 +405,9 @@ pub(crate) fn log_position<G: Group>(id: &LogId<G>) -> LogPosition {
 }
 
 /// The voters that are in every configuration of `membership`, that is, before and after any ongoing membership change.
-pub(crate) fn stable_voters<G: Group>(membership: &StoredMembership<G>) -> BTreeSet<u64> {
+pub(crate) fn voters_in_all_joint_configs<G: Group>(
+    membership: &StoredMembership<G>,
+) -> BTreeSet<u64> {
     let configs = membership.membership().get_joint_config().iter().cloned();
     let common = configs.reduce(|both, config| &both & &config);
     common.unwrap_or_default()

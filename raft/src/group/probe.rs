@@ -52,7 +52,7 @@ type Payload<G> = EntryPayload<<G as Group>::Command, super::Membership>;
 /// An observer of applied entries, bound to one Raft group and generation.
 #[derive(Clone, Debug)]
 pub(crate) struct GroupObserver {
-    pub(crate) probe: Arc<dyn ApplyObserver>,
+    pub(crate) observer: Arc<dyn ApplyObserver>,
     pub(crate) group: GroupName,
     pub(crate) generation: u64,
 }
@@ -81,7 +81,7 @@ impl GroupObserver {
             index: at.index(),
             term: at.committed_leader_id().term,
         };
-        self.probe
+        self.observer
             .on_applied(location, content, G::state_view(state));
     }
 }

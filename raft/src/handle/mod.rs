@@ -21,10 +21,10 @@ use types::{
 };
 
 use crate::consensus::propose::{ProposalQueue, Proposer};
-use crate::consensus::slot::InstanceSlot;
+use crate::consensus::slot::CurrentRaftInstance;
 use crate::consensus::status;
 use crate::consensus::status::GroupStatus;
-use crate::error::{ProposeError, PublishRefused};
+use crate::error::{ChangeQueueFull, ProposeError};
 use crate::group::{ControlGroup, GroupName, MemoryGroup};
 use crate::peers::local::LocalState;
 use crate::peers::removal::RemovalNotice;
@@ -35,16 +35,16 @@ use crate::protocol::transport::SharedTransport;
 use crate::recovery::cluster_generation::{
     ClusterGenerationStatus, ForceQuorumError, ForceQuorumRequest,
 };
-use crate::replication::changes::{ChangeHub, ChangeStream};
+use crate::replication::changes::{ChangeBroadcaster, ChangeStream};
 use crate::replication::pending::PendingChanges;
 use crate::store::StorageHealth;
 
 /// A handle to the control group, the durable Raft group for configuration, roles and port blocks.
 #[derive(Clone)]
-pub struct Control {
+pub struct ControlGroupHandle {
     pub(crate) local: Arc<LocalState>,
     pub(crate) peers: SharedTransport,
-    pub(crate) slot: Arc<InstanceSlot<ControlGroup>>,
+    pub(crate) slot: Arc<CurrentRaftInstance<ControlGroup>>,
     pub(crate) committed_state: watch::Receiver<ControlState>,
     pub(crate) proposals: ProposalQueue<ControlGroup>,
     pub(crate) force_quorum_requests: mpsc::Sender<ForceQuorumRequest>,
@@ -52,7 +52,7 @@ pub struct Control {
     pub(crate) storage: watch::Receiver<StorageHealth>,
 }
 
-impl Control {
+impl ControlGroupHandle {
     /// Commits `command` through the current leader, and retries for a few seconds. If the outcome is unknown,
     /// proposing the same command again is safe.
     ///
@@ -111,9 +111,9 @@ impl Control {
 
     /// Whether the other node has lost its store after it forced quorum and committed alone. It joins this node only
     /// after an operator forces quorum here, which abandons those commits.
-    pub fn peer_lost_later_generation(&self) -> bool {
+    pub fn has_peer_lost_newer_commits(&self) -> bool {
         let current = self.cluster_generation.get().cluster_generation;
-        current.is_some_and(|current| self.local.peer_lost_later_data(current))
+        current.is_some_and(|current| self.local.has_peer_lost_newer_generation(current))
     }
 
     /// This member's Raft statistics for the control group.
@@ -134,7 +134,7 @@ impl Control {
     /// The member list and its membership version; empty until a list is committed. While this member replays the log,
     /// the committed state may hold an older list than this one.
     pub fn member_list(&self) -> (Vec<Member>, MembershipVersion) {
-        let view = self.local.roster.current();
+        let view = self.local.member_list.current();
         if !view.version().is_committed() {
             return (Vec::new(), MembershipVersion::default());
         }
@@ -144,7 +144,7 @@ impl Control {
     /// Subscribes to the member list, which comes from `node.toml` until a list is committed. It is updated before the
     /// same change appears in [`Control::watch`].
     pub fn watch_members(&self) -> watch::Receiver<RosterView> {
-        self.local.roster.watch()
+        self.local.member_list.watch()
     }
 
     /// Sets the member addresses that the HA heartbeats report as unreachable. Connections to them are closed at once
@@ -182,7 +182,7 @@ impl Control {
 
     /// Subscribes to this member's removal from the cluster. The value is `None` while it is a member.
     pub fn watch_removal(&self) -> watch::Receiver<Option<RemovalNotice>> {
-        self.local.removal.subscribe()
+        self.local.removal_notice.subscribe()
     }
 
     /// Subscribes to the latest committed control state on this member.
@@ -216,9 +216,9 @@ impl Control {
 #[derive(Clone)]
 pub struct StateGroup {
     pub(crate) local: Arc<LocalState>,
-    pub(crate) slot: Arc<InstanceSlot<MemoryGroup>>,
+    pub(crate) slot: Arc<CurrentRaftInstance<MemoryGroup>>,
     pub(crate) proposer: Proposer<MemoryGroup>,
-    pub(crate) change_hub: Arc<ChangeHub>,
+    pub(crate) change_broadcaster: Arc<ChangeBroadcaster>,
     pub(crate) pending: Arc<PendingChanges>,
 }
 
@@ -229,7 +229,7 @@ impl StateGroup {
         &self,
         sessions: Vec<SessionChange>,
         neighbors: Vec<NeighborRecord>,
-    ) -> Result<(), PublishRefused> {
+    ) -> Result<(), ChangeQueueFull> {
         self.pending.add(sessions, neighbors)
     }
 
@@ -249,8 +249,8 @@ impl StateGroup {
     }
 
     /// The number of session changes that must be replicated again because the state group restarted with an empty log.
-    pub fn republish_backlog(&self) -> usize {
-        self.pending.backlog_len()
+    pub fn pending_republish_count(&self) -> usize {
+        self.pending.pending_republish_count()
     }
 
     /// The maximum number of queued changes.
@@ -260,25 +260,27 @@ impl StateGroup {
 
     /// The digest of all committed sessions. It is maintained incrementally, so the call is cheap.
     pub fn total_digest(&self) -> ShardDigest {
-        self.change_hub.with_state(ClusterState::total_digest)
+        self.change_broadcaster
+            .with_state(ClusterState::total_digest)
     }
 
     /// The state's [checksum](ClusterState::checksum) after the batch at log `index` of this generation; `None` unless
     /// that batch is among the last few thousand applied on this member.
     pub fn checksum_at(&self, index: u64) -> Option<raft_state::Checksum> {
-        self.change_hub.checksum_at(index)
+        self.change_broadcaster.checksum_at(index)
     }
 
     /// The ID and rank (epoch, version) of each committed session in `shards` ([`types::SessionId::shard`]). The state
     /// is locked for a few shards at a time, so the result is not an atomic snapshot.
-    pub fn session_ranks_in(&self, shards: &[usize]) -> Vec<(SessionId, (Epoch, u32))> {
+    pub fn session_versions_in_shards(&self, shards: &[usize]) -> Vec<(SessionId, (Epoch, u32))> {
         /// The number of shards read under one lock. With a million sessions they hold tens of thousands, read in under
         /// a millisecond.
         const SHARDS_PER_LOCK: usize = 16;
         let mut ranks = Vec::new();
         for some in shards.chunks(SHARDS_PER_LOCK) {
-            self.change_hub
-                .with_state(|state| ranks.extend(state.ranks_in(some.iter().copied())));
+            self.change_broadcaster.with_state(|state| {
+                ranks.extend(state.session_versions_in_shards(some.iter().copied()));
+            });
         }
         ranks
     }
@@ -286,12 +288,12 @@ impl StateGroup {
     /// Sets the status message for the other node, which is sent outside Raft. Only the latest one is delivered, within
     /// a few tenths of a second. Keep it to tens of kilobytes, once a second.
     pub fn post_status_message(&self, message: Vec<u8>) {
-        self.local.status_messages.post(message.into());
+        self.local.status_messages.set_own_message(message.into());
     }
 
     /// The last status message from `node`, and its arrival time.
     pub fn status_message(&self, node: NodeId) -> Option<(Bytes, Instant)> {
-        let (message, at) = self.local.status_messages.last_from(node)?;
+        let (message, at) = self.local.status_messages.last_message_from(node)?;
         Some((message.content, at))
     }
 
@@ -302,12 +304,12 @@ impl StateGroup {
 
     /// Subscribes to committed changes, in order. The first item is a snapshot of the whole state.
     pub fn subscribe_changes(&self) -> ChangeStream {
-        self.change_hub.subscribe()
+        self.change_broadcaster.subscribe()
     }
 
     /// A cheap copy-on-write clone of the committed state on this member.
     pub fn state(&self) -> ClusterState {
-        self.change_hub.applied_state().state()
+        self.change_broadcaster.applied_state().state()
     }
 
     /// This member's Raft statistics for the state group.
@@ -328,7 +330,7 @@ impl StateGroup {
     /// The status of the state group.
     pub fn status(&self) -> GroupStatus {
         let timeout = leader_timeout(self.local.timing.state.election_max);
-        let checksum = self.change_hub.applied_state().checksum();
+        let checksum = self.change_broadcaster.applied_state().checksum();
         status::collect_group_status(&self.slot, &self.local, timeout, checksum)
     }
 }

@@ -21,12 +21,13 @@ const MAX_APPLY_POLLS: usize = 100;
 impl StateGroup {
     /// A cheap copy-on-write clone of the committed routes on this member.
     pub fn routes(&self) -> CommittedRoutes {
-        self.change_hub.with_state(|state| state.routes().clone())
+        self.change_broadcaster
+            .with_state(|state| state.routes().clone())
     }
 
     /// Subscribes to notifications that [`Self::routes`] may have changed.
     pub fn route_changes(&self) -> watch::Receiver<()> {
-        self.change_hub.route_changes.subscribe()
+        self.change_broadcaster.route_changes.subscribe()
     }
 
     /// Keeps the committed routes equal to the latest table in `wanted`, while there is one. Returns when the sender is
@@ -75,7 +76,11 @@ impl StateGroup {
         }
         // Wait for the local apply, or the same changes would be proposed again.
         for _ in 0..MAX_APPLY_POLLS {
-            if self.change_hub.with_state(|state| mark(state.routes())) != before {
+            if self
+                .change_broadcaster
+                .with_state(|state| mark(state.routes()))
+                != before
+            {
                 break;
             }
             tokio::time::sleep(APPLY_POLL_INTERVAL).await;

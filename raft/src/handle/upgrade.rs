@@ -7,9 +7,9 @@ use proto::raft::HelloReply;
 use raft_state::ControlCommand;
 use types::{ClusterVersion, MemberKind, Name};
 
-use super::Control;
+use super::ControlGroupHandle;
 use crate::error::ProposeError;
-use crate::network::hello_all_members;
+use crate::network::send_hello_to_all_members;
 use crate::protocol::version::SOFTWARE_VERSION;
 
 /// The timeout for a member to report its software and cluster versions.
@@ -112,14 +112,15 @@ pub enum FinalizeError {
     Propose(#[from] ProposeError),
 }
 
-impl Control {
+impl ControlGroupHandle {
     /// Queries every member for its build. Earlier replies are not reused, because a member may have been rolled back
     /// since.
     pub async fn upgrade_status(&self) -> UpgradeStatus {
         let local = &self.local;
         let replies =
-            hello_all_members(local, &self.peers, VERSION_QUERY_TIMEOUT + local.timing.rtt).await;
-        let view = local.roster.current();
+            send_hello_to_all_members(local, &self.peers, VERSION_QUERY_TIMEOUT + local.timing.rtt)
+                .await;
+        let view = local.member_list.current();
         let members = view.members().iter().map(|member| {
             let reply = replies.iter().find(|it| it.node == u32::from(member.id.0));
             let own = (member.id == local.member.id).then(Build::local);

@@ -8,10 +8,10 @@ use raft_state::{MemberRecord, MembersCommand, MembersOutcome, MembershipState};
 use tokio::sync::{mpsc, oneshot};
 use types::{Fingerprint, MemberKind, Name, NodeId};
 
-use super::join::issuer::Issuer;
+use super::join::issuer::CertificateIssuer;
 use super::maintenance::{RenewError, RenewalRequest};
 use super::update::propose_members_command;
-use crate::handle::Control;
+use crate::handle::ControlGroupHandle;
 use crate::network::grpc::TlsContext;
 use crate::protocol::transport::RpcFailure;
 
@@ -23,9 +23,9 @@ const MAX_TOKEN_ADDRESSES: usize = 8;
 /// The handle for membership requests from operators.
 #[derive(Clone)]
 pub struct Membership {
-    pub(crate) control: Control,
+    pub(crate) control: ControlGroupHandle,
     pub(crate) tls: TlsContext,
-    pub(crate) issuer: Option<Arc<Issuer>>,
+    pub(crate) issuer: Option<Arc<CertificateIssuer>>,
     pub(crate) renewal_requests: mpsc::Sender<RenewalRequest>,
 }
 
@@ -102,7 +102,7 @@ fn refused<E: std::fmt::Display>(reason: E) -> MembersError {
 
 /// Commits `command`. A timeout or broken connection becomes `Unknown`, because the change may still commit.
 async fn commit_members_command(
-    control: &Control,
+    control: &ControlGroupHandle,
     command: MembersCommand,
 ) -> Result<MembersOutcome, MembersError> {
     match propose_members_command(control, command).await {
@@ -164,13 +164,13 @@ impl Membership {
         name: &str,
         ttl: Duration,
     ) -> Result<IssuedJoinToken, MembersError> {
-        let record = self.other_member(name)?;
+        let record = self.find_remote_member(name)?;
         self.issue_token(record.kind, Some(record.name), ttl).await
     }
 
     /// Waits until this node has rotated the HA heartbeat key, which happens when a second node joins it. Cancel safe;
     /// supports one waiter.
-    pub async fn heartbeat_key_rotated(&self) {
+    pub async fn wait_for_heartbeat_key_rotation(&self) {
         match &self.issuer {
             Some(issuer) => issuer.heartbeat_key_rotated().await,
             None => std::future::pending().await,
@@ -224,7 +224,7 @@ impl Membership {
     /// The addresses to put in a join token: this node's first, then the other node's unless it is `except`.
     fn token_addresses(&self, except: Option<&Name>) -> Vec<std::net::SocketAddr> {
         let local = &self.control.local;
-        let view = local.roster.current();
+        let view = local.member_list.current();
         let others = view
             .nodes()
             .filter(|node| node.id != local.member.id && Some(&node.name) != except);
@@ -236,7 +236,7 @@ impl Membership {
     /// Removes the member `name` from both Raft groups, and then from the member list, which invalidates its
     /// certificate. `by` names the operator, and is reported to the removed machine.
     pub async fn remove(&self, name: &str, by: &str) -> Result<NodeId, MembersError> {
-        let record = self.other_member(name)?;
+        let record = self.find_remote_member(name)?;
         let local = &self.control.local;
         let command = MembersCommand::StartRemoval {
             id: record.id,
@@ -259,7 +259,7 @@ impl Membership {
     }
 
     /// The record of the member `name`. Fails if it is unknown or is the local member.
-    fn other_member(&self, name: &str) -> Result<MemberRecord, MembersError> {
+    fn find_remote_member(&self, name: &str) -> Result<MemberRecord, MembersError> {
         let state = self.control.state();
         let record = state.members().by_name(name).cloned();
         let record = record.ok_or_else(|| {
@@ -352,7 +352,7 @@ impl Membership {
     }
 
     /// Whether `record` is a regular member, rather than one that is being removed.
-    pub const fn is_regular_member(record: &MemberRecord) -> bool {
+    pub const fn is_not_being_removed(record: &MemberRecord) -> bool {
         matches!(record.membership_state, MembershipState::Member)
     }
 }

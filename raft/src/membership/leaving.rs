@@ -13,16 +13,16 @@ use types::{MemberKind, NodeId};
 use super::update::propose_members_command;
 use crate::consensus::health::Health;
 use crate::consensus::instance::RaftInstance;
-use crate::consensus::slot::InstanceSlot;
+use crate::consensus::slot::CurrentRaftInstance;
 use crate::group::{Group, MemberId, MemoryGroup};
-use crate::handle::{Control, StateGroup};
+use crate::handle::{ControlGroupHandle, StateGroup};
 use crate::peers::local::LocalState;
 
 /// The timeout of one Raft membership change.
 const MEMBERSHIP_CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Removes leaving members from each group that this member leads, and from the member list once they are out of both.
-pub async fn remove_leaving_members(control: &Control, state: &StateGroup) {
+pub async fn remove_leaving_members(control: &ControlGroupHandle, state: &StateGroup) {
     let committed = control.state();
     let control_group = control.slot.running_instance();
     if control_group.is_some_and(|running| is_up_to_date(&control.slot, &running)) {
@@ -54,11 +54,11 @@ pub async fn remove_leaving_members(control: &Control, state: &StateGroup) {
 
 /// On the control group's leader, releases the NAT port blocks of removed nodes. Otherwise each removal would shrink
 /// the port pool.
-pub async fn release_removed_port_blocks(control: &Control) {
+pub async fn release_removed_port_blocks(control: &ControlGroupHandle) {
     if !is_leader(&control.slot) {
         return;
     }
-    for node in control.state().removed_with_port_blocks() {
+    for node in control.state().removed_nodes_owning_port_blocks() {
         let command = ControlCommand::ReleasePortBlocks { node };
         match control.propose(command).await {
             Ok(_) => tracing::info!(%node, "released the port blocks of a removed node"),
@@ -67,7 +67,7 @@ pub async fn release_removed_port_blocks(control: &Control) {
     }
 }
 
-fn is_leader<G: Group>(slot: &InstanceSlot<G>) -> bool {
+fn is_leader<G: Group>(slot: &CurrentRaftInstance<G>) -> bool {
     let running = slot.running_instance();
     running.is_some_and(|running| running.raft.is_leader())
 }
@@ -75,7 +75,7 @@ fn is_leader<G: Group>(slot: &InstanceSlot<G>) -> bool {
 /// The nodes in the state group's Raft membership that are not in the member list, because they were delisted on
 /// outdated information.
 fn nodes_not_in_member_list(
-    slot: &InstanceSlot<MemoryGroup>,
+    slot: &CurrentRaftInstance<MemoryGroup>,
     members: &ClusterMembers,
 ) -> BTreeSet<NodeId> {
     let running = slot.running_instance().filter(|_| !members.is_empty());
@@ -88,7 +88,7 @@ fn nodes_not_in_member_list(
 
 /// Whether this member has the group's current committed state: it is the leader, or a caught-up voter in contact with
 /// the leader.
-fn is_up_to_date<G: Group>(slot: &InstanceSlot<G>, running: &RaftInstance<G>) -> bool {
+fn is_up_to_date<G: Group>(slot: &CurrentRaftInstance<G>, running: &RaftInstance<G>) -> bool {
     let local = &running.local;
     if running.raft.is_leader() {
         return true;
@@ -110,13 +110,13 @@ fn is_active_incarnation<G: Group>(local: &LocalState, id: u64) -> bool {
 }
 
 /// Whether the member `id` can be a leader: a node, which stores entry payloads, rather than a witness.
-fn could_lead(local: &LocalState, id: u64) -> bool {
+fn is_eligible_leader(local: &LocalState, id: u64) -> bool {
     MemberId::from_u64(id).is_some_and(|id| local.kind_of(id.node) == MemberKind::Node)
 }
 
 /// On the leader, removes every incarnation of `node` from a group. Returns `true` once none is left in the committed
 /// membership.
-async fn remove_from_group<G: Group>(slot: &InstanceSlot<G>, node: NodeId) -> bool {
+async fn remove_from_group<G: Group>(slot: &CurrentRaftInstance<G>, node: NodeId) -> bool {
     let Some(running) = slot.running_instance() else {
         return false;
     };
@@ -150,7 +150,7 @@ async fn remove_from_group<G: Group>(slot: &InstanceSlot<G>, node: NodeId) -> bo
             tracing::debug!(group = %G::NAME, %node, "removal deferred: the other members have no quorum without it");
             return false;
         }
-        if !reachable.iter().any(|id| could_lead(local, **id)) {
+        if !reachable.iter().any(|id| is_eligible_leader(local, **id)) {
             // For example, the other node has just joined and is still a learner. The witness would remain the only
             // voter permanently.
             tracing::debug!(group = %G::NAME, %node, "removal deferred: no other node is a voter");
@@ -161,7 +161,7 @@ async fn remove_from_group<G: Group>(slot: &InstanceSlot<G>, node: NodeId) -> bo
         // The member is only a learner, and replacing the voters would not remove it.
         ChangeMembers::RemoveNodes(learners)
     };
-    running.leave_quiet_mode().await;
+    running.leave_idle_mode().await;
     let change = running.raft.change_membership(change, false);
     match tokio::time::timeout(MEMBERSHIP_CHANGE_TIMEOUT, change).await {
         Ok(Ok(_)) => tracing::info!(group = %G::NAME, %node, "member removed from the Raft group"),

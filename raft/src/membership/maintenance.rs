@@ -15,11 +15,11 @@ use runtime::Shutdown;
 use runtime::files;
 use tokio::sync::{mpsc, oneshot};
 
-use super::join::issuer::Issuer;
+use super::join::issuer::CertificateIssuer;
 use super::leaving::{release_removed_port_blocks, remove_leaving_members};
 use super::renewal_schedule::RenewalSchedule;
 use super::update::propose_members_command;
-use crate::handle::{Control, StateGroup};
+use crate::handle::{ControlGroupHandle, StateGroup};
 use crate::network::grpc::tls::{certificate_record, member_subject};
 use crate::network::grpc::{GrpcTransport, TlsContext};
 use crate::plan::{Member, TlsFiles};
@@ -61,11 +61,11 @@ pub(crate) type RenewalRequest = oneshot::Sender<Result<Certificate, RenewError>
 
 /// Maintains the member list and renews this member's certificate.
 pub(crate) struct MembershipTask {
-    pub(crate) control: Control,
+    pub(crate) control: ControlGroupHandle,
     pub(crate) state: StateGroup,
     pub(crate) tls: TlsContext,
     pub(crate) tls_files: TlsFiles,
-    pub(crate) issuer: Option<Arc<Issuer>>,
+    pub(crate) issuer: Option<Arc<CertificateIssuer>>,
     pub(crate) transport: GrpcTransport,
     pub(crate) renewal_requests: mpsc::Receiver<RenewalRequest>,
     /// A certificate that was signed but could not be saved yet.
@@ -171,7 +171,7 @@ impl MembershipTask {
         &self,
         request: &identity::CertificateRequest,
     ) -> Result<Certificate, RpcFailure> {
-        let view = self.control.local.roster.current();
+        let view = self.control.local.member_list.current();
         let mut last = RpcFailure::NotSent("no node is available".to_owned());
         for node in view.nodes() {
             match self.transport.request_renewal(node.id, request).await {
@@ -183,7 +183,7 @@ impl MembershipTask {
     }
 
     fn has_member_list(&self, state: &ControlState) -> bool {
-        let version = self.control.local.roster.current().version();
+        let version = self.control.local.member_list.current().version();
         version.is_committed() || !state.members().is_empty()
     }
 
@@ -192,7 +192,7 @@ impl MembershipTask {
     /// lists.
     async fn initialize_member_list(&self, state: &ControlState) {
         let local = &self.control.local;
-        let view = local.roster.current();
+        let view = local.member_list.current();
         let is_bootstrap_node = view.bootstrap_node() == Some(local.member.id);
         let running = self.control.slot.running_instance();
         let is_voter = running.is_some_and(|running| running.is_voter());
@@ -210,7 +210,7 @@ impl MembershipTask {
             } else {
                 Vec::new()
             },
-            software: local.software_of(member.id).unwrap_or_default(),
+            software: local.software_version_of(member.id).unwrap_or_default(),
             joined_unix_s: local.clock.unix_millis() / 1_000,
             membership_state: MembershipState::Member,
         };

@@ -2,20 +2,20 @@
 
 use std::path::PathBuf;
 
-use identity::{Authority, Certificate, DnsLabel};
+use identity::{Certificate, CertificateAuthority, DnsLabel};
 use types::Name;
 
 use crate::error::StartError;
-use crate::plan::{ApplicantCheck, TimerSettings, TlsFiles};
+use crate::plan::{JoinRequestCheck, TimerSettings, TlsFiles};
 
 /// The CA with which a node signs member certificates, and the settings that it gives to joining members.
 #[derive(Debug)]
 pub(crate) struct Signer {
-    pub(crate) authority: Authority,
+    pub(crate) authority: CertificateAuthority,
     pub(crate) router_name: Name,
     pub(crate) heartbeat_key_file: Option<PathBuf>,
     /// Checks that the configuration allows a joining member, before anything is committed.
-    pub(crate) check_applicant: ApplicantCheck,
+    pub(crate) check_applicant: JoinRequestCheck,
     pub(crate) timers: TimerSettings,
 }
 
@@ -43,7 +43,7 @@ impl Signer {
             .and_then(|all| all.into_iter().next())
             .ok_or_else(|| unusable("the CA certificate is missing".to_owned()))?;
         let key = read(&issuing.ca_key_file)?;
-        let authority = Authority::from_pem(cluster, certificate, &key)
+        let authority = CertificateAuthority::from_pem(cluster, certificate, &key)
             .map_err(|error| unusable(error.to_string()))?;
         Ok(Some(Self {
             authority,

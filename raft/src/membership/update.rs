@@ -3,7 +3,7 @@
 use raft_state::{ControlCommand, ControlOutcome, MembersCommand, MembersOutcome};
 
 use crate::error::ProposeError;
-use crate::handle::Control;
+use crate::handle::ControlGroupHandle;
 use crate::protocol::transport::RpcFailure;
 
 /// The remedy appended to errors of membership changes that lack a quorum.
@@ -13,7 +13,7 @@ const NO_QUORUM_ADVICE: &str = "Find the unreachable member with 'tandem show cl
 
 /// Commits a change of the member list through the control group.
 pub(crate) async fn propose_members_command(
-    control: &Control,
+    control: &ControlGroupHandle,
     command: MembersCommand,
 ) -> Result<MembersOutcome, RpcFailure> {
     match control.propose(ControlCommand::Members(command)).await {

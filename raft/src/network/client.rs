@@ -25,7 +25,7 @@ pub(crate) struct ClientFactory {
     pub(crate) id: MemberId,
     pub(crate) generation: u64,
     /// Holds back log entries to the witness until a full node has them.
-    pub(crate) witness_order: WitnessSendGate,
+    pub(crate) witness_send_gate: WitnessSendGate,
 }
 
 impl ClientFactory {
@@ -50,7 +50,7 @@ impl ClientFactory {
             transport: Arc::clone(&self.transport),
             target_node,
             is_for_witness,
-            witness_order: self.witness_order.clone(),
+            witness_send_gate: self.witness_send_gate.clone(),
             traffic_class,
         }
     }
@@ -66,7 +66,7 @@ pub(super) struct Client {
     pub(super) target_node: Option<NodeId>,
     /// Whether the target is a witness, which receives entries without their payload.
     pub(super) is_for_witness: bool,
-    pub(super) witness_order: WitnessSendGate,
+    pub(super) witness_send_gate: WitnessSendGate,
     pub(super) traffic_class: TrafficClass,
 }
 
@@ -82,7 +82,7 @@ impl Client {
     }
 
     /// The group and the Raft node ID of the target.
-    pub(super) const fn target_key(&self) -> (GroupName, u64) {
+    pub(super) const fn group_and_target_id(&self) -> (GroupName, u64) {
         (self.group, self.header.target)
     }
 
@@ -92,20 +92,26 @@ impl Client {
 
     pub(super) fn record_acknowledgement(&self) {
         let now = self.local.clock.now();
-        self.local.last_ack_times.record(self.target_key(), now);
+        self.local
+            .last_ack_times
+            .record(self.group_and_target_id(), now);
     }
 
     pub(super) fn request(&self, kind: Kind, payload: Vec<u8>) -> Request {
-        self.request_with_form(kind, entry_run::FORM_PLAIN, payload)
+        self.request_with_encoding(kind, entry_run::ENCODING_PLAIN, payload)
     }
 
-    pub(super) fn request_with_form(&self, kind: Kind, form: u32, payload: Vec<u8>) -> Request {
+    pub(super) fn request_with_encoding(&self, kind: Kind, form: u32, payload: Vec<u8>) -> Request {
         let kind = kind.into();
         Request {
             header: Some(self.header.clone()),
             kind,
             form,
-            digest: Some(checksum::of_request(&self.header, (kind, form), &payload)),
+            digest: Some(checksum::request_checksum(
+                &self.header,
+                (kind, form),
+                &payload,
+            )),
             payload: payload.into(),
             trace: None,
         }

@@ -25,7 +25,7 @@ pub(super) fn delay_for_witness<G: Group>(
 ) -> futures::stream::BoxStream<'static, AppendRequest<G>> {
     futures::stream::unfold((input, client), |(mut input, mut client)| async move {
         let request = input.next().await?;
-        client.wait_for_witness_order(&request).await;
+        client.wait_until_sendable_to_witness(&request).await;
         Some((request, (input, client)))
     })
     .boxed()
@@ -33,7 +33,10 @@ pub(super) fn delay_for_witness<G: Group>(
 
 impl Client {
     /// If the target is a witness, waits until all entries of `rpc` may be sent to it.
-    pub(super) async fn wait_for_witness_order<G: Group>(&mut self, rpc: &AppendRequest<G>) {
+    pub(super) async fn wait_until_sendable_to_witness<G: Group>(
+        &mut self,
+        rpc: &AppendRequest<G>,
+    ) {
         #[cfg(feature = "mutants")]
         if crate::mutants::is_enabled(crate::mutants::Mutant::WitnessReceivesFirst) {
             return;
@@ -45,14 +48,16 @@ impl Client {
             let timeout =
                 timing.heartbeat_interval.saturating_sub(rtt) * WITNESS_DELAY_HEARTBEATS + rtt;
             let at = log_position::<G>(&last.log_id);
-            self.witness_order.wait_until_sendable(at, timeout).await;
+            self.witness_send_gate
+                .wait_until_sendable(at, timeout)
+                .await;
         }
     }
 
     /// Records that the target, if it is a node, has acknowledged all entries up to `last`.
-    pub(super) fn record_matched<G: Group>(&self, last: Option<LogId<G>>) {
+    pub(super) fn record_match_index<G: Group>(&self, last: Option<LogId<G>>) {
         if let (false, Some(last)) = (self.is_for_witness, last) {
-            self.witness_order
+            self.witness_send_gate
                 .record_peer_matched(self.header.target, log_position::<G>(&last));
         }
     }
@@ -61,7 +66,7 @@ impl Client {
     /// a timeout the node may still have the entries.
     pub(super) fn record_failure(&self, failure: &RpcFailure) {
         if matches!(failure, RpcFailure::NotSent(_)) && !self.is_for_witness {
-            self.witness_order.record_peer_unreachable();
+            self.witness_send_gate.record_peer_unreachable();
         }
     }
 
@@ -83,14 +88,18 @@ impl Client {
         let encode_run = || entry_run::encode_run_length::<G>(&rpc);
         let run = self.is_for_witness.then(encode_run).flatten();
         let form = if rpc.entries.is_empty() && self.local.quiet_mode.period(G::NAME).is_quiet {
-            entry_run::FORM_QUIET
+            entry_run::ENCODING_PLAIN_WITH_IDLE_FLAG
         } else {
-            entry_run::FORM_PLAIN
+            entry_run::ENCODING_PLAIN
         };
         let request = match run {
-            Some(run) => self.request_with_form(Kind::Append, entry_run::FORM_RUN_LENGTH, run),
+            Some(run) => {
+                self.request_with_encoding(Kind::Append, entry_run::ENCODING_RUN_LENGTH, run)
+            }
             // A request that cannot be encoded is sent with an empty payload, which the peer rejects.
-            None => self.request_with_form(Kind::Append, form, encode(&rpc).unwrap_or_default()),
+            None => {
+                self.request_with_encoding(Kind::Append, form, encode(&rpc).unwrap_or_default())
+            }
         };
         (sent, request)
     }
@@ -104,7 +113,7 @@ impl Client {
         let answer = sent.validate_stream_reply(decode_reply(reply)?)?;
         if let Ok(matching) = &answer {
             self.record_acknowledgement();
-            self.record_matched::<G>(*matching);
+            self.record_match_index::<G>(*matching);
         }
         Ok(answer.map_err(Into::into))
     }

@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 use super::client::Client;
 use super::revocable::revocable_stream;
-use crate::protocol::codec::broken_failure;
+use crate::protocol::codec::broken_rpc_error;
 use crate::protocol::transport::{ReplyStream, RpcFailure};
 
 /// An open gRPC stream for Raft heartbeats, with no outstanding request.
@@ -53,7 +53,7 @@ impl HeartbeatStream {
         }
         // There was no stream, or it was broken.
         let (requests, outgoing) = mpsc::channel(1);
-        let ended = |_| broken_failure("the stream ended");
+        let ended = |_| broken_rpc_error("the stream ended");
         requests.send(request).await.map_err(ended)?;
         let outgoing = stream::unfold(outgoing, |mut outgoing| async move {
             let request = outgoing.recv().await?;
@@ -61,7 +61,7 @@ impl HeartbeatStream {
         });
         let mut replies = open_append_stream(client, outgoing.boxed(), timeout).await?;
         let reply = replies.next().await;
-        let reply = reply.ok_or_else(|| broken_failure("no answer came"))??;
+        let reply = reply.ok_or_else(|| broken_rpc_error("no answer came"))??;
         Ok((Self { requests, replies }, reply))
     }
 }

@@ -25,7 +25,7 @@ use super::heartbeat_stream::{HeartbeatStream, open_append_stream};
 use super::leadership::LeadershipWatcher;
 use super::log_gap::detect_gap;
 use super::snapshot::{SnapshotTransfer, send_snapshot};
-use crate::group::{Group, GroupName, SnapshotOf, TypeConfig, Vote};
+use crate::group::{Group, GroupName, GroupSnapshot, TypeConfig, Vote};
 use crate::protocol::messages;
 use crate::protocol::transport::{RpcFailure, TrafficClass};
 use crate::protocol::validate_response::{SentAppend, validate_reply_vote};
@@ -213,7 +213,7 @@ impl<G: Group> RaftNetworkV2<TypeConfig<G>> for GroupClient<G> {
         option: RPCOption,
     ) -> Result<AppendResult<TypeConfig<G>>, RPCError<TypeConfig<G>>> {
         if self.client.is_for_witness {
-            self.client.wait_for_witness_order(&rpc).await;
+            self.client.wait_until_sendable_to_witness(&rpc).await;
             redact_entries::<G>(&mut rpc);
         }
         let sent = SentAppend::<G>::from_request(&rpc);
@@ -224,7 +224,7 @@ impl<G: Group> RaftNetworkV2<TypeConfig<G>> for GroupClient<G> {
             .map_err(|failure| unreachable_error::<G>(&failure))?;
         if response.is_ok() {
             self.client.record_acknowledgement();
-            self.client.record_matched::<G>(last);
+            self.client.record_match_index::<G>(last);
         }
         Ok(response.map_err(Into::into))
     }
@@ -284,7 +284,7 @@ impl<G: Group> RaftNetworkV2<TypeConfig<G>> for GroupClient<G> {
     async fn full_snapshot(
         &mut self,
         vote: Vote<G>,
-        mut snapshot: SnapshotOf<G>,
+        mut snapshot: GroupSnapshot<G>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig<G>>, StreamingError<TypeConfig<G>>> {
@@ -300,7 +300,8 @@ impl<G: Group> RaftNetworkV2<TypeConfig<G>> for GroupClient<G> {
         let send = async move {
             let header = client.header.clone();
             let transfer =
-                SnapshotTransfer::pack::<G>(header, vote, snapshot, client.is_for_witness).await?;
+                SnapshotTransfer::encode::<G>(header, vote, snapshot, client.is_for_witness)
+                    .await?;
             let mut response: SnapshotResponse<TypeConfig<G>> =
                 send_snapshot(&client, &transfer, option.soft_ttl()).await?;
             if !client.is_for_witness {

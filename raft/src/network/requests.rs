@@ -12,7 +12,7 @@ use types::NodeId;
 
 use super::client::ClientFactory;
 use crate::group::{ControlGroup, Group, MemberId};
-use crate::peers::local::{LocalState, OutdatedPart};
+use crate::peers::local::{LocalState, OutdatedLocalState};
 use crate::peers::status_message::StatusMessage;
 use crate::plan::MemberKind;
 use crate::protocol::transport::{RpcFailure, SharedTransport, TrafficClass};
@@ -108,9 +108,9 @@ pub(crate) async fn request_group_join<G: Group>(
                 // The control group's ID may come from an earlier incarnation's store; the state group's never does.
                 let is_current = member.incarnation == clients.local.incarnation;
                 let outdated = if is_current {
-                    OutdatedPart::Incarnation
+                    OutdatedLocalState::Incarnation
                 } else {
-                    OutdatedPart::Store
+                    OutdatedLocalState::Store
                 };
                 clients.local.mark_outdated(outdated);
             }
@@ -122,12 +122,12 @@ pub(crate) async fn request_group_join<G: Group>(
 
 /// Whether the sender of `reply` runs an initialized control group. Otherwise the reply's control group fields carry no
 /// information.
-pub(crate) const fn has_control_status(reply: &HelloReply) -> bool {
+pub(crate) const fn has_control_group_status(reply: &HelloReply) -> bool {
     reply.control_formed && reply.control_member != 0
 }
 
 /// Sends a hello request to every other member, and returns the replies that arrive within `timeout`.
-pub(crate) async fn hello_all_members(
+pub(crate) async fn send_hello_to_all_members(
     local: &LocalState,
     peers: &SharedTransport,
     timeout: Duration,
@@ -152,7 +152,7 @@ pub(crate) async fn query_incarnations(
     peers: &SharedTransport,
     timeout: Duration,
 ) -> KnownIncarnations {
-    let replies = hello_all_members(local, peers, timeout).await;
+    let replies = send_hello_to_all_members(local, peers, timeout).await;
     let is_node = |reply: &&HelloReply| {
         let node = u8::try_from(reply.node).map(NodeId);
         node.is_ok_and(|node| local.kind_of(node) == MemberKind::Node)
@@ -161,7 +161,9 @@ pub(crate) async fn query_incarnations(
         |incarnations: Option<u32>| incarnations.filter(|number| *number > 0).map(Incarnation);
     let by_nodes = replies.iter().filter(is_node);
     // A node without control group data cannot know which incarnations were voters.
-    let mut knowing = by_nodes.clone().filter(|reply| has_control_status(reply));
+    let mut knowing = by_nodes
+        .clone()
+        .filter(|reply| has_control_group_status(reply));
     KnownIncarnations {
         is_isolated: knowing.next().is_none(),
         last_active: newest(by_nodes.map(|reply| reply.life_in_force).max()),
@@ -182,7 +184,7 @@ fn hello_request(
     node: NodeId,
     message: Option<&StatusMessage>,
 ) -> HelloRequest {
-    let is_peer = are_both_nodes(local, node);
+    let is_peer = is_neither_a_witness(local, node);
     let message = message.filter(|_| is_peer).cloned().unwrap_or_default();
     HelloRequest {
         cluster_id: local.cluster_id.clone(),
@@ -258,7 +260,7 @@ pub(crate) async fn send_hellos(
 }
 
 /// Whether this member and `other` are both nodes. Only nodes exchange status messages.
-pub(crate) fn are_both_nodes(local: &LocalState, other: NodeId) -> bool {
+pub(crate) fn is_neither_a_witness(local: &LocalState, other: NodeId) -> bool {
     [local.member.kind, local.kind_of(other)] == [MemberKind::Node; 2]
 }
 

@@ -11,19 +11,19 @@ use futures::stream::{self, BoxStream};
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 
-struct RevocableInput<T> {
+struct RevocableStream<T> {
     input: Mutex<Option<BoxStream<'static, T>>>,
     reader_waker: AtomicWaker,
 }
 
 /// Owns the input of a revocable stream. Dropping the guard drops the input at once, and ends the stream.
-pub(super) struct RevocationGuard<T>(Arc<RevocableInput<T>>);
+pub(super) struct RevocationGuard<T>(Arc<RevocableStream<T>>);
 
 /// Returns a stream that yields the items of `input` while the guard exists.
 pub(super) fn revocable_stream<T: 'static>(
     input: BoxStream<'static, T>,
 ) -> (BoxStream<'static, T>, RevocationGuard<T>) {
-    let shared = Arc::new(RevocableInput {
+    let shared = Arc::new(RevocableStream {
         input: Mutex::new(Some(input)),
         reader_waker: AtomicWaker::new(),
     });

@@ -22,7 +22,7 @@ use raft_state::Versioned;
 
 use super::client::Client;
 use crate::group::async_runtime::run_blocking;
-use crate::group::{Group, SnapshotOf, Vote};
+use crate::group::{Group, GroupSnapshot, Vote};
 use crate::protocol::checksum;
 use crate::protocol::codec::decode_reply;
 use crate::protocol::transport::RpcFailure;
@@ -48,10 +48,10 @@ pub(super) struct SnapshotTransfer {
 
 impl SnapshotTransfer {
     /// Encodes `snapshot` for transfer, on a blocking thread, because a million sessions take a while.
-    pub(super) async fn pack<G: Group>(
+    pub(super) async fn encode<G: Group>(
         header: Header,
         vote: Vote<G>,
-        snapshot: SnapshotOf<G>,
+        snapshot: GroupSnapshot<G>,
         stripped: bool,
     ) -> Result<Self, RpcFailure> {
         let internal = |error: &dyn std::fmt::Display| RpcFailure::NotSent(error.to_string());
@@ -59,7 +59,7 @@ impl SnapshotTransfer {
         let state = snapshot.snapshot;
         let encoded = run_blocking(move || {
             let data = state.encode()?;
-            Ok::<_, raft_state::SnapshotError>((checksum::of_bytes(&data), data))
+            Ok::<_, raft_state::SnapshotError>((checksum::payload_checksum(&data), data))
         });
         let encoded = encoded.await.map_err(|error| internal(&error))?;
         let (content, data) = encoded.map_err(|error| internal(&error))?;
@@ -81,7 +81,7 @@ impl SnapshotTransfer {
             asks: is_query,
             ..self.metadata.clone()
         };
-        first.digest = Some(checksum::of_snapshot_metadata(&first));
+        first.digest = Some(checksum::snapshot_metadata_checksum(&first));
         first
     }
 
@@ -102,7 +102,7 @@ impl SnapshotTransfer {
             let position = position + u64::try_from(from).unwrap_or(u64::MAX);
             SnapshotChunk {
                 position,
-                digest: Some(checksum::of_chunk(position, &data)),
+                digest: Some(checksum::chunk_checksum(position, &data)),
                 data,
                 ..SnapshotChunk::default()
             }
@@ -115,7 +115,7 @@ impl SnapshotTransfer {
     }
 
     /// Whether the snapshot fits in one chunk, so that sending it costs no more than querying the offset.
-    fn is_small(&self) -> bool {
+    fn fits_one_chunk(&self) -> bool {
         self.data.len() <= CHUNK_BYTES
     }
 
@@ -144,7 +144,7 @@ pub(super) async fn send_snapshot<A: serde::de::DeserializeOwned>(
     let (mut reached, mut failed_streams) = (0, 0);
     loop {
         let sent = async {
-            let position = if transfer.is_small() && failed_streams == 0 {
+            let position = if transfer.fits_one_chunk() && failed_streams == 0 {
                 0
             } else {
                 transfer.query_offset(client).await?

@@ -113,7 +113,7 @@ pub(crate) fn validity_error_message(error: &CertificateError) -> Option<&'stati
 mod tests {
     use std::path::PathBuf;
 
-    use identity::{Authority, DnsLabel, MemberKey, Subject};
+    use identity::{CertificateAuthority, DnsLabel, MemberKey, Subject};
     use types::MemberKind;
 
     use super::*;
@@ -123,7 +123,7 @@ mod tests {
     fn write_tls_files(directory: &Path) -> TlsFiles {
         const NOW_UNIX_S: u64 = 1_700_000_000;
         let (cluster, member) = (DnsLabel::new("lab").unwrap(), DnsLabel::new("a").unwrap());
-        let authority = Authority::generate(cluster.clone(), NOW_UNIX_S).unwrap();
+        let authority = CertificateAuthority::generate(cluster.clone(), NOW_UNIX_S).unwrap();
         let key = MemberKey::generate().unwrap();
         let subject = Subject {
             cluster,

@@ -16,14 +16,14 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use runtime::watch;
 
-use crate::group::{Group, LogPosition, log_position, stable_voters};
+use crate::group::{Group, LogPosition, log_position, voters_in_all_joint_configs};
 use crate::store::{RaftHandle, SyncPositionWatcher};
 
 /// Holds back log entries to the witness until a node has stored them. Each Raft instance has one.
 #[derive(Clone, Debug)]
 pub(crate) struct WitnessSendGate {
     progress: Arc<watch::Sender<ReplicationProgress>>,
-    voters: Arc<OnceLock<VoterQueries>>,
+    voters: Arc<OnceLock<VoterLookups>>,
     /// The synced position of the local log; `None` if the log is in memory only.
     local_sync_position: Option<SyncPositionWatcher>,
 }
@@ -37,14 +37,14 @@ struct ReplicationProgress {
 }
 
 /// Callbacks that look up voters in the latest Raft membership, committed or not.
-struct VoterQueries {
+struct VoterLookups {
     /// Returns the position of the latest membership entry, if the given Raft node ID is a voter in it.
     voter_since: Box<dyn Fn(u64) -> Option<LogPosition> + Send + Sync>,
     /// Returns whether the local member is a voter and is not being removed.
     local_remains_voter: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
-impl fmt::Debug for VoterQueries {
+impl fmt::Debug for VoterLookups {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Voters")
     }
@@ -60,7 +60,7 @@ impl WitnessSendGate {
     }
 
     /// Makes voter lookups use the metrics of `raft`, whose Raft node ID is `local_id`.
-    pub(crate) fn use_voters_of<G: Group>(&self, raft: &RaftHandle<G>, local_id: u64) {
+    pub(crate) fn track_voters_of<G: Group>(&self, raft: &RaftHandle<G>, local_id: u64) {
         let (metrics, own) = (raft.metrics(), raft.metrics());
         let since = move |id| {
             let metrics = metrics.borrow_watched();
@@ -70,17 +70,17 @@ impl WitnessSendGate {
         };
         let stays = move || {
             let metrics = own.borrow_watched();
-            stable_voters::<G>(&metrics.membership_config).contains(&local_id)
+            voters_in_all_joint_configs::<G>(&metrics.membership_config).contains(&local_id)
         };
-        self.set_voter_queries(since, stays);
+        self.set_voter_lookups(since, stays);
     }
 
-    fn set_voter_queries(
+    fn set_voter_lookups(
         &self,
         since: impl Fn(u64) -> Option<LogPosition> + Send + Sync + 'static,
         stays: impl Fn() -> bool + Send + Sync + 'static,
     ) {
-        let _once = self.voters.set(VoterQueries {
+        let _once = self.voters.set(VoterLookups {
             voter_since: Box::new(since),
             local_remains_voter: Box::new(stays),
         });
@@ -88,7 +88,7 @@ impl WitnessSendGate {
 
     /// Whether the member `id` could be elected with a log up to `at`: it is a voter, and that log includes the
     /// membership entry.
-    fn could_lead(&self, id: u64, at: LogPosition) -> bool {
+    fn could_be_elected(&self, id: u64, at: LogPosition) -> bool {
         let voters = self.voters.get();
         let since = voters.and_then(|voters| (voters.voter_since)(id));
         since.is_some_and(|since| at >= since)
@@ -97,7 +97,7 @@ impl WitnessSendGate {
     /// Records that the other node, `id`, has acknowledged all entries up to `at`. After an absence, the witness waits
     /// for that node again only once it has caught up with the witness.
     pub(super) fn record_peer_matched(&self, id: u64, at: LogPosition) {
-        if !self.could_lead(id, at) {
+        if !self.could_be_elected(id, at) {
             return;
         }
         self.progress.send_if_modified(|progress| {
@@ -166,7 +166,7 @@ mod tests {
 
     fn gate_with_voting_peer(synced: Option<SyncPositionWatcher>) -> WitnessSendGate {
         let gate = WitnessSendGate::new(synced);
-        gate.set_voter_queries(|id| (id == PEER_ID).then_some((1, 2)), || true);
+        gate.set_voter_lookups(|id| (id == PEER_ID).then_some((1, 2)), || true);
         gate
     }
 
@@ -215,7 +215,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn leader_being_removed_never_sends_entries_to_the_witness_first() {
         let mut gate = WitnessSendGate::new(None);
-        gate.set_voter_queries(|id| (id == PEER_ID).then_some((1, 2)), || false);
+        gate.set_voter_lookups(|id| (id == PEER_ID).then_some((1, 2)), || false);
         let sendable = gate.wait_until_sendable((1, 5), PEER_ACK_TIMEOUT);
         assert!(
             tokio::time::timeout(10 * PEER_ACK_TIMEOUT, sendable)

@@ -13,7 +13,7 @@ use runtime::{Clock, watch};
 use types::{ClusterVersion, Instant, NodeId};
 
 use super::acknowledged::LastAckTimes;
-use super::peer_status::{Participation, PeerStatus};
+use super::peer_status::{GroupRunState, PeerStatus};
 use super::quiet::QuietModeTracker;
 use super::rejection::Rejections;
 use super::removal::RemovalNotice;
@@ -34,7 +34,7 @@ mod generations;
 mod rollback;
 
 pub(crate) use generations::LatestDataGeneration;
-pub(crate) use rollback::OutdatedPart;
+pub(crate) use rollback::OutdatedLocalState;
 
 /// A member is considered unreachable after this long without a message.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
@@ -48,7 +48,7 @@ pub(crate) struct LocalState {
     pub(crate) cluster_id: String,
     pub(crate) member: Member,
     pub(crate) incarnation: Incarnation,
-    pub(crate) roster: Roster,
+    pub(crate) member_list: Roster,
     cluster_version: AtomicU32,
     pub(crate) timing: Timing,
     pub(crate) limits: Limits,
@@ -79,7 +79,7 @@ pub(crate) struct LocalState {
     pub(crate) suspected_rollback: Option<SuspectedRollback>,
     /// Whether the store is known to be older than this member's last incarnation or member list, so that another node
     /// may have newer commits.
-    pub(crate) store_is_behind: bool,
+    pub(crate) is_store_outdated: bool,
     /// Whether no other node could confirm at startup that the store is current.
     pub(crate) started_isolated: bool,
     /// The latest cluster generation for which this member has held data. It comes from a marker file that outlives the
@@ -92,12 +92,12 @@ pub(crate) struct LocalState {
     vote_refused_by: Mutex<Option<(NodeId, Instant)>>,
     /// Whether this member has ever held committed data. If so, it never bootstraps a cluster, even with an empty
     /// store.
-    pub(crate) had_data: bool,
-    outdated: watch::Sender<Option<OutdatedPart>>,
+    pub(crate) has_held_committed_data: bool,
+    outdated: watch::Sender<Option<OutdatedLocalState>>,
     /// Whether the check for a store restored from a backup, which needs the other node's reply, is complete.
     rollback_checked: watch::Sender<bool>,
     /// Set once this member has been removed from the cluster.
-    pub(crate) removal: watch::Sender<Option<RemovalNotice>>,
+    pub(crate) removal_notice: watch::Sender<Option<RemovalNotice>>,
     /// The addresses of other members that the HA heartbeats report as unreachable.
     pub(crate) unreachable_addresses: watch::Sender<BTreeSet<IpAddr>>,
     /// A message for operators that says why this member has not joined the control group yet.
@@ -147,23 +147,23 @@ impl LocalState {
             state_group_healthy: AtomicBool::new(false),
             store_incarnation: None,
             suspected_rollback: None,
-            store_is_behind: false,
+            is_store_outdated: false,
             started_isolated: false,
             latest_cluster_generation: Mutex::default(),
             cluster_generation: AtomicU64::new(0),
             left_generations: Mutex::default(),
             vote_refused_by: Mutex::default(),
-            had_data: false,
+            has_held_committed_data: false,
             outdated: watch::Sender::new(None),
             rollback_checked: watch::Sender::new(false),
-            removal: watch::Sender::new(None),
+            removal_notice: watch::Sender::new(None),
             unreachable_addresses: watch::Sender::default(),
             join_wait_reason: Mutex::default(),
             last_ack_times: LastAckTimes::default(),
             snapshot_buffers: SnapshotBuffers::default(),
             stats: StatsByGroup::default(),
             traces: CommitTraces::default(),
-            roster: Roster::new(members, plan.membership_version),
+            member_list: Roster::new(members, plan.membership_version),
             cluster_version: AtomicU32::new(ClusterVersion::OLDEST.0),
             timing: plan.timing,
             limits: plan.limits,
@@ -179,9 +179,9 @@ impl LocalState {
         group: GroupName,
         generation: u64,
     ) -> Option<GroupObserver> {
-        let probe = Arc::clone(self.apply_observer.as_ref()?);
+        let observer = Arc::clone(self.apply_observer.as_ref()?);
         Some(GroupObserver {
-            probe,
+            observer,
             group,
             generation,
         })
@@ -220,7 +220,7 @@ impl LocalState {
 
     /// The IDs of all other members, in ascending order.
     pub(crate) fn other_members(&self) -> impl Iterator<Item = NodeId> + use<> {
-        let view = self.roster.current();
+        let view = self.member_list.current();
         let ids = view.members().iter().map(|member| member.id);
         let others: Vec<_> = ids.filter(|id| *id != self.member.id).collect();
         others.into_iter()
@@ -234,19 +234,19 @@ impl LocalState {
 
     /// The kind of the member `node`. An unknown ID counts as a witness, which has the fewest rights.
     pub(crate) fn kind_of(&self, node: NodeId) -> MemberKind {
-        self.roster.current().kind_of(node)
+        self.member_list.current().kind_of(node)
     }
 
     /// The name of the member `node`, for messages to operators.
     pub(crate) fn name_of(&self, node: NodeId) -> String {
-        let view = self.roster.current();
+        let view = self.member_list.current();
         let known = view.get(node).map(|member| member.name.to_string());
         known.unwrap_or_else(|| format!("member {node}"))
     }
 
     /// The member that may bootstrap the control group: the node with the lowest ID.
     pub(crate) fn bootstrap_node(&self) -> Option<NodeId> {
-        self.roster.current().bootstrap_node()
+        self.member_list.current().bootstrap_node()
     }
 
     pub(crate) fn mark_seen(&self, node: NodeId) {
@@ -334,7 +334,7 @@ impl LocalState {
 
     /// Records that this member was removed from the cluster. Removal is permanent, so only the first report is kept.
     pub(crate) fn record_removal(&self, removal: RemovalNotice) {
-        self.removal.send_if_modified(|known| {
+        self.removal_notice.send_if_modified(|known| {
             let is_first = known.is_none();
             known.get_or_insert(removal);
             is_first
@@ -363,12 +363,12 @@ impl LocalState {
     /// Whether `node` runs a later incarnation than `voter` in `group`. That vote then cannot be cast until the later
     /// incarnation is promoted.
     pub(crate) fn is_superseded(&self, node: NodeId, group: GroupName, voter: Incarnation) -> bool {
-        matches!(self.participation(node, group), Some(Participation::Running(incarnation)) if incarnation > voter)
+        matches!(self.group_run_state(node, group), Some(GroupRunState::Running(incarnation)) if incarnation > voter)
     }
 
     /// Whether `node` reports that `group` has stopped on it.
     pub(crate) fn has_group_stopped(&self, node: NodeId, group: GroupName) -> bool {
-        let part = self.participation(node, group);
+        let part = self.group_run_state(node, group);
         part.is_some_and(|part| part.has_stopped(self.clock.now()))
     }
 
@@ -410,13 +410,15 @@ impl LocalState {
         joining.stalled_for(generation, self.clock.now())
     }
 
-    fn participation(&self, node: NodeId, group: GroupName) -> Option<Participation> {
+    fn group_run_state(&self, node: NodeId, group: GroupName) -> Option<GroupRunState> {
         let status = self.peer_status.lock();
-        status.get(&node).map(|status| status.participation(group))
+        status
+            .get(&node)
+            .map(|status| status.group_run_state(group))
     }
 
     /// The software version that `node` reported, or that of this build if `node` is the local member.
-    pub(crate) fn software_of(&self, node: NodeId) -> Option<String> {
+    pub(crate) fn software_version_of(&self, node: NodeId) -> Option<String> {
         if node == self.member.id {
             return Some(version::SOFTWARE_VERSION.to_owned());
         }

@@ -25,20 +25,20 @@ pub(crate) struct PeerStatus {
     pub(crate) clock_skew: Duration,
     /// The member's join progress, while it waits to become a voter of the state group.
     pub(crate) join_progress: Option<JoinProgress>,
-    in_control_group: Participation,
-    in_state_group: Participation,
+    in_control_group: GroupRunState,
+    in_state_group: GroupRunState,
 }
 
 /// Whether a member runs one Raft group, according to its last status report.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Participation {
+pub(crate) enum GroupRunState {
     /// The member runs the Raft group, under this incarnation (process run number).
     Running(Incarnation),
     /// The group has not been running on the member since this time.
     NotRunningSince(Instant),
 }
 
-impl Participation {
+impl GroupRunState {
     /// The new state after a member reports its running `incarnation`, where 0 means not running. If it was not running
     /// `earlier` either, that start time is kept.
     fn update(incarnation: u32, earlier: Option<Self>, now: Instant) -> Self {
@@ -76,12 +76,12 @@ impl PeerStatus {
                 full_id: ClusterGeneration::from_wire(reply.lost_lineage),
             },
             join_progress: JoinProgress::update(joining, reply, now),
-            in_control_group: Participation::update(reply.control_member, control, now),
-            in_state_group: Participation::update(reply.state_member, state, now),
+            in_control_group: GroupRunState::update(reply.control_member, control, now),
+            in_state_group: GroupRunState::update(reply.state_member, state, now),
         }
     }
 
-    pub(crate) const fn participation(&self, group: GroupName) -> Participation {
+    pub(crate) const fn group_run_state(&self, group: GroupName) -> GroupRunState {
         match group {
             GroupName::Control => self.in_control_group,
             GroupName::State => self.in_state_group,

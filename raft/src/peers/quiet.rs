@@ -22,38 +22,38 @@ pub const MAX_DETECTION_TIME: Duration = Duration::from_millis(250);
 
 /// The current or last period in which a Raft group was in quiet mode: idle, with slow heartbeats and no elections.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(crate) struct QuietPeriod {
+pub(crate) struct IdlePeriod {
     pub(crate) is_quiet: bool,
     /// The time up to which the leader and its followers count as in contact: when the next heartbeat is due, or when
     /// the period ended. `None` if the group was never quiet.
-    pub(crate) contact_until: Option<Instant>,
+    pub(crate) assume_leader_contact_until: Option<Instant>,
 }
 
-impl QuietPeriod {
+impl IdlePeriod {
     /// Ends quiet (idle) mode as of `at`, unless it ended earlier.
     fn end(&mut self, at: Instant) {
         self.is_quiet = false;
-        self.contact_until = self.contact_until.min(Some(at));
+        self.assume_leader_contact_until = self.assume_leader_contact_until.min(Some(at));
     }
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 struct QuietModeState {
-    control: QuietPeriod,
-    state: QuietPeriod,
+    control: IdlePeriod,
+    state: IdlePeriod,
     is_peer_alive: bool,
     peer_lost_at: Option<Instant>,
 }
 
 impl QuietModeState {
-    const fn period(&mut self, group: GroupName) -> &mut QuietPeriod {
+    const fn period(&mut self, group: GroupName) -> &mut IdlePeriod {
         match group {
             GroupName::Control => &mut self.control,
             GroupName::State => &mut self.state,
         }
     }
 
-    fn end_both(&mut self, at: Instant) {
+    fn end_for_both_groups(&mut self, at: Instant) {
         self.control.end(at);
         self.state.end(at);
     }
@@ -107,7 +107,7 @@ impl QuietModeTracker {
             if std::mem::replace(&mut state.is_peer_alive, is_alive) && !is_alive {
                 state.peer_lost_at = Some(now);
                 let since_start = (now - Instant::START).saturating_sub(MAX_DETECTION_TIME);
-                state.end_both(Instant::START + since_start);
+                state.end_for_both_groups(Instant::START + since_start);
             }
         });
     }
@@ -121,7 +121,7 @@ impl QuietModeTracker {
     }
 
     /// Completes when the failure detector reports a failure after this call. Cancel safe.
-    pub(crate) fn next_peer_loss(&self) -> impl Future<Output = ()> {
+    pub(crate) fn wait_for_peer_failure(&self) -> impl Future<Output = ()> {
         let known = self.state.lock().peer_lost_at;
         self.wait_for(move || self.state.lock().peer_lost_at != known)
     }
@@ -131,7 +131,7 @@ impl QuietModeTracker {
         if allows {
             self.allowed_by.lock().insert(member);
         } else if self.allowed_by.lock().remove(&member) {
-            self.update(QuietModeState::end_both);
+            self.update(QuietModeState::end_for_both_groups);
         }
     }
 
@@ -139,21 +139,21 @@ impl QuietModeTracker {
         self.allowed_by.lock().contains(&member)
     }
 
-    pub(crate) fn period(&self, group: GroupName) -> QuietPeriod {
+    pub(crate) fn period(&self, group: GroupName) -> IdlePeriod {
         *self.state.lock().period(group)
     }
 
     /// Waits until the quiet (idle) period of `group` differs from `known`. Cancel safe.
-    pub(crate) async fn period_changed(&self, group: GroupName, known: QuietPeriod) {
+    pub(crate) async fn period_changed(&self, group: GroupName, known: IdlePeriod) {
         self.wait_for(|| self.period(group) != known).await;
     }
 
     /// Puts `group` into quiet (idle) mode, or extends the mode, when a heartbeat marked as quiet is sent or received.
     pub(crate) fn extend(&self, group: GroupName) {
         self.update(|state, now| {
-            *state.period(group) = QuietPeriod {
+            *state.period(group) = IdlePeriod {
                 is_quiet: true,
-                contact_until: Some(now + QUIET_INTERVAL),
+                assume_leader_contact_until: Some(now + QUIET_INTERVAL),
             };
         });
     }
@@ -165,7 +165,7 @@ impl QuietModeTracker {
 
     /// Clears the quiet (idle) mode state of `group` when its Raft instance is replaced.
     pub(crate) fn reset(&self, group: GroupName) {
-        self.update(|state, _| *state.period(group) = QuietPeriod::default());
+        self.update(|state, _| *state.period(group) = IdlePeriod::default());
     }
 
     /// Whether both Raft groups are in quiet (idle) mode.

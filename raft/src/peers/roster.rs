@@ -85,7 +85,7 @@ impl Roster {
     }
 
     /// The membership version from `node.toml`, while the current list still has that version.
-    pub(crate) fn seed_version_if_current(&self) -> Option<MembershipVersion> {
+    pub(crate) fn bootstrap_version_if_unchanged(&self) -> Option<MembershipVersion> {
         Some(self.seed_version).filter(|seed_version| *seed_version == self.view.get().version)
     }
 
@@ -153,7 +153,7 @@ impl RosterView {
     }
 
     /// How and when `node` was removed or replaced, if `certificate` belonged to that removed member.
-    pub(crate) fn removal_of(
+    pub(crate) fn removal_notice_for(
         &self,
         node: NodeId,
         certificate: Fingerprint,

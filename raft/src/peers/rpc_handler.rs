@@ -7,7 +7,7 @@ use runtime::MailboxSender;
 use runtime::trace::TraceContext;
 use tokio::sync::oneshot;
 
-use crate::protocol::codec::{broken_failure, refused_failure};
+use crate::protocol::codec::{broken_rpc_error, refused_request_error};
 use crate::protocol::transport::RpcFailure;
 
 /// The error text for a peer RPC that was received but not handled. Every released version sends this exact text.
@@ -44,15 +44,17 @@ impl RpcHandler {
     ) -> Result<Bytes, RpcFailure> {
         let handler = self.0.get();
         let handler =
-            handler.ok_or_else(|| refused_failure("it does not run a configuration yet"))?;
+            handler.ok_or_else(|| refused_request_error("it does not run a configuration yet"))?;
         let (reply, answered) = oneshot::channel();
         let offered = handler.offer(PeerRequest {
             payload,
             trace,
             reply,
         });
-        offered.map_err(|_| refused_failure("it has too many pending requests, or is stopping"))?;
+        offered.map_err(|_| {
+            refused_request_error("it has too many pending requests, or is stopping")
+        })?;
         let answer = answered.await;
-        answer.map_err(|_| broken_failure(UNHANDLED_RPC_MESSAGE))
+        answer.map_err(|_| broken_rpc_error(UNHANDLED_RPC_MESSAGE))
     }
 }

@@ -30,7 +30,7 @@ pub(crate) struct StatusMessage {
 
 impl StatusMessages {
     /// Replaces this member's status message, and increments its sequence number.
-    pub(crate) fn post(&self, content: Bytes) {
+    pub(crate) fn set_own_message(&self, content: Bytes) {
         let mut own = self.local.lock();
         own.sequence += 1;
         own.content = content;
@@ -53,7 +53,7 @@ impl StatusMessages {
 
     /// This member's status message, unless its sequence number is the one that the requester has `seen`. A match with
     /// the number of an earlier incarnation only delays delivery until the next message.
-    pub(crate) fn local_if_unseen(&self, seen: u64) -> Option<StatusMessage> {
+    pub(crate) fn own_message_if_changed_since(&self, seen: u64) -> Option<StatusMessage> {
         let own = self.local.lock();
         (own.sequence != 0 && own.sequence != seen).then(|| own.clone())
     }
@@ -64,11 +64,12 @@ impl StatusMessages {
 
     /// The sequence number of the last status message from `member`; 0 for none.
     pub(crate) fn last_sequence_from(&self, member: NodeId) -> u64 {
-        self.last_from(member).map_or(0, |(it, _)| it.sequence)
+        self.last_message_from(member)
+            .map_or(0, |(it, _)| it.sequence)
     }
 
     /// The last status message from `member`, and its arrival time.
-    pub(crate) fn last_from(&self, member: NodeId) -> Option<(StatusMessage, Instant)> {
+    pub(crate) fn last_message_from(&self, member: NodeId) -> Option<(StatusMessage, Instant)> {
         self.received.lock().get(&member).cloned()
     }
 }
@@ -81,15 +82,22 @@ mod tests {
     fn status_message_is_sent_until_the_peer_has_seen_it() {
         let messages = StatusMessages::default();
         assert!(
-            messages.local_if_unseen(0).is_none(),
+            messages.own_message_if_changed_since(0).is_none(),
             "nothing is posted yet"
         );
-        messages.post(Bytes::from_static(b"first"));
-        let first = messages.local_if_unseen(0).unwrap();
-        assert!(messages.local_if_unseen(first.sequence).is_none());
-        messages.post(Bytes::from_static(b"second"));
+        messages.set_own_message(Bytes::from_static(b"first"));
+        let first = messages.own_message_if_changed_since(0).unwrap();
+        assert!(
+            messages
+                .own_message_if_changed_since(first.sequence)
+                .is_none()
+        );
+        messages.set_own_message(Bytes::from_static(b"second"));
         assert_eq!(
-            messages.local_if_unseen(first.sequence).unwrap().content,
+            messages
+                .own_message_if_changed_since(first.sequence)
+                .unwrap()
+                .content,
             Bytes::from_static(b"second")
         );
     }
@@ -109,7 +117,7 @@ mod tests {
             ),
             (7, 0)
         );
-        let (_, at) = messages.last_from(NodeId(2)).unwrap();
+        let (_, at) = messages.last_message_from(NodeId(2)).unwrap();
         assert_eq!(at, Instant::from_nanos(5));
     }
 }

@@ -11,7 +11,7 @@ use runtime::trace::{SPAN_TARGET, TraceContext};
 use tracing::Span;
 use tracing::field::Empty;
 
-use crate::group::{AppendRequest, CommitKey, Group, command_of};
+use crate::group::{AppendRequest, CommitTraceKey, Group, command_of};
 
 const MAX_TRACED_COMMITS: usize = 64;
 /// The length of a W3C `traceparent`.
@@ -19,16 +19,16 @@ const TRACEPARENT_BYTES: usize = 55;
 
 /// The trace contexts of the latest configuration commits, newest first.
 #[derive(Debug, Default)]
-pub(crate) struct CommitTraces(Mutex<VecDeque<(CommitKey, TraceContext)>>);
+pub(crate) struct CommitTraces(Mutex<VecDeque<(CommitTraceKey, TraceContext)>>);
 
 impl CommitTraces {
-    pub(crate) fn insert(&self, key: CommitKey, context: TraceContext) {
+    pub(crate) fn insert(&self, key: CommitTraceKey, context: TraceContext) {
         let mut all = self.0.lock();
         all.truncate(MAX_TRACED_COMMITS - 1);
         all.push_front((key, context));
     }
 
-    pub(crate) fn get(&self, key: CommitKey) -> Option<TraceContext> {
+    pub(crate) fn get(&self, key: CommitTraceKey) -> Option<TraceContext> {
         let all = self.0.lock();
         let (_, context) = all.iter().find(|(known, _)| *known == key)?;
         Some(context.clone())
@@ -36,7 +36,7 @@ impl CommitTraces {
 }
 
 /// The tracing key of the last configuration commit among the entries of `rpc`.
-pub(crate) fn last_commit_key<G: Group>(rpc: &AppendRequest<G>) -> Option<CommitKey> {
+pub(crate) fn last_commit_key<G: Group>(rpc: &AppendRequest<G>) -> Option<CommitTraceKey> {
     let mut commands = rpc.entries.iter().rev().filter_map(command_of::<G>);
     commands.find_map(G::commit_key)
 }
@@ -89,13 +89,27 @@ impl Drop for ClientSpan {
 
 /// The trace context of the current span, in the form that RPC requests carry.
 pub(crate) fn current_trace() -> Option<Trace> {
-    TraceContext::current().map(|TraceContext { parent, commit }| Trace { parent, commit })
+    TraceContext::current().map(
+        |TraceContext {
+             parent,
+             commit_traceparent,
+         }| Trace {
+            parent,
+            commit: commit_traceparent,
+        },
+    )
 }
 
 /// Converts the trace context of an incoming request; `None` if it is absent or oversized.
 pub(crate) fn received_trace(trace: Option<&Trace>) -> Option<TraceContext> {
-    let Trace { parent, commit } = trace
+    let Trace {
+        parent,
+        commit: commit_traceparent,
+    } = trace
         .filter(|it| it.parent.len().max(it.commit.len()) <= TRACEPARENT_BYTES)?
         .clone();
-    Some(TraceContext { parent, commit })
+    Some(TraceContext {
+        parent,
+        commit_traceparent,
+    })
 }

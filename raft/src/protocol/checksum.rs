@@ -11,7 +11,7 @@ use super::codec::require_header;
 use super::transport::RpcFailure;
 
 /// The checksum of a request: its header, kind, encoding and payload.
-pub(crate) fn of_request(header: &Header, (kind, form): (i32, u32), payload: &[u8]) -> u64 {
+pub(crate) fn request_checksum(header: &Header, (kind, form): (i32, u32), payload: &[u8]) -> u64 {
     let fields = (
         &header.cluster_id,
         header.group,
@@ -26,26 +26,26 @@ pub(crate) fn of_request(header: &Header, (kind, form): (i32, u32), payload: &[u
 }
 
 /// The checksum of a payload that has no header, such as a reply or a whole snapshot.
-pub(crate) fn of_bytes(bytes: &[u8]) -> u64 {
+pub(crate) fn payload_checksum(bytes: &[u8]) -> u64 {
     Checksum::of_bytes(0, bytes).0
 }
 
 pub(crate) fn verify_request(request: &Request) -> Result<(), RpcFailure> {
     let header = require_header(request.header.as_ref())?;
-    let digest = of_request(header, (request.kind, request.form), &request.payload);
+    let digest = request_checksum(header, (request.kind, request.form), &request.payload);
     verify_checksum(request.digest, digest)
 }
 
 pub(crate) fn reply_with_checksum(payload: Bytes) -> Reply {
     Reply {
-        digest: Some(of_bytes(&payload)),
+        digest: Some(payload_checksum(&payload)),
         payload,
     }
 }
 
 /// Verifies the checksum of `reply`, and returns its payload.
 pub(crate) fn verify_reply(reply: &Reply) -> Result<&[u8], RpcFailure> {
-    if reply.digest == Some(of_bytes(&reply.payload)) {
+    if reply.digest == Some(payload_checksum(&reply.payload)) {
         return Ok(&reply.payload);
     }
     Err(RpcFailure::Broken("the answer was damaged".to_owned()))
@@ -59,12 +59,12 @@ fn verify_checksum(found: Option<u64>, computed: u64) -> Result<(), RpcFailure> 
 }
 
 /// The checksum of a snapshot chunk and its offset.
-pub(crate) fn of_chunk(position: u64, data: &[u8]) -> u64 {
+pub(crate) fn chunk_checksum(position: u64, data: &[u8]) -> u64 {
     Checksum::of_bytes(position.into(), data).0
 }
 
 /// The checksum of the metadata message that starts a snapshot stream.
-pub(crate) fn of_snapshot_metadata(first: &SnapshotChunk) -> u64 {
+pub(crate) fn snapshot_metadata_checksum(first: &SnapshotChunk) -> u64 {
     let header = first.header.clone().unwrap_or_default();
     let fields = (
         (
@@ -86,5 +86,5 @@ pub(crate) fn of_snapshot_metadata(first: &SnapshotChunk) -> u64 {
 
 /// Verifies the checksum of the metadata message that starts a snapshot stream.
 pub(crate) fn verify_snapshot_metadata(first: &SnapshotChunk) -> Result<(), RpcFailure> {
-    verify_checksum(first.digest, of_snapshot_metadata(first))
+    verify_checksum(first.digest, snapshot_metadata_checksum(first))
 }

@@ -10,12 +10,12 @@ use crate::group::{AppendRequest, Entry, Group, LogId, Vote, command_of};
 use crate::store::{decode, encode};
 
 /// The `form` (payload encoding) of an append request in which every entry is encoded in full.
-pub(crate) const FORM_PLAIN: u32 = 0;
+pub(crate) const ENCODING_PLAIN: u32 = 0;
 /// The `form` (payload encoding) of an append request that carries only the last log ID and the number of entries.
-pub(crate) const FORM_RUN_LENGTH: u32 = 1;
+pub(crate) const ENCODING_RUN_LENGTH: u32 = 1;
 /// The `form` (payload encoding) of a plain append request that also announces quiet (idle) mode. Only members that
 /// permit the mode receive it.
-pub(crate) const FORM_QUIET: u32 = 2;
+pub(crate) const ENCODING_PLAIN_WITH_IDLE_FLAG: u32 = 2;
 /// The maximum number of entries in a run-length encoded append request. A leader sends far fewer.
 const MAX_RUN_LENGTH: u32 = 1_024;
 

@@ -10,18 +10,18 @@ use proto::raft::SnapshotChunk;
 use types::{Instant, MemberKind};
 
 use super::checksum;
-use super::codec::{broken_failure, decode_request, invalid_failure, require_header};
+use super::codec::{broken_rpc_error, decode_request, invalid_request_error, require_header};
 use super::transport::RpcFailure;
 use crate::group::{Group, GroupName, LogId, SnapshotMeta, Vote};
 
 /// The size limit of a state group snapshot. A million sessions take about a tenth of it.
-const MAX_STATE_BYTES: u64 = 2 << 30;
+const MAX_STATE_SNAPSHOT_BYTES: u64 = 2 << 30;
 
 /// The size limit of a control group snapshot, whose history holds configurations of up to several megabytes each.
-const MAX_CONTROL_BYTES: u64 = 512 << 20;
+const MAX_CONTROL_SNAPSHOT_BYTES: u64 = 512 << 20;
 
 /// The size limit of a snapshot for a witness, which holds only the members and their certificates.
-const MAX_WITNESS_BYTES: u64 = 1 << 20;
+const MAX_WITNESS_SNAPSHOT_BYTES: u64 = 1 << 20;
 
 /// A partial snapshot is discarded after this long without progress.
 const PARTIAL_SNAPSHOT_TTL: Duration = Duration::from_mins(1);
@@ -55,7 +55,7 @@ impl<G: Group> SnapshotHeader<G> {
         let (vote, meta): (Vote<G>, SnapshotMeta<G>) = decode_request(&first.description)?;
         let total_bytes = first
             .total_bytes
-            .ok_or_else(|| invalid_failure("the snapshot has no announced size"))?;
+            .ok_or_else(|| invalid_request_error("the snapshot has no announced size"))?;
         let max_bytes = max_snapshot_bytes(G::NAME, receiver);
         if total_bytes > max_bytes {
             return Err(RpcFailure::Invalid(format!(
@@ -64,7 +64,9 @@ impl<G: Group> SnapshotHeader<G> {
         }
         let is_witness = receiver == MemberKind::Witness;
         if first.content.is_some() && first.stripped != is_witness {
-            return Err(invalid_failure("a snapshot for a member of another kind"));
+            return Err(invalid_request_error(
+                "a snapshot for a member of another kind",
+            ));
         }
         let flatten = |last: &LogId<G>| (last.leader_id.term, last.leader_id.node_id, last.index);
         Ok(Self {
@@ -85,9 +87,9 @@ impl<G: Group> SnapshotHeader<G> {
 
 const fn max_snapshot_bytes(group: GroupName, receiver: MemberKind) -> u64 {
     match (receiver, group) {
-        (MemberKind::Witness, _) => MAX_WITNESS_BYTES,
-        (MemberKind::Node, GroupName::Control) => MAX_CONTROL_BYTES,
-        (MemberKind::Node, GroupName::State) => MAX_STATE_BYTES,
+        (MemberKind::Witness, _) => MAX_WITNESS_SNAPSHOT_BYTES,
+        (MemberKind::Node, GroupName::Control) => MAX_CONTROL_SNAPSHOT_BYTES,
+        (MemberKind::Node, GroupName::State) => MAX_STATE_SNAPSHOT_BYTES,
     }
 }
 
@@ -169,15 +171,21 @@ impl SnapshotBuffers {
         // Chunks from older builds have neither an offset nor a checksum.
         let position = match (chunk.digest, key.content_checksum) {
             (None, None) => slot.as_ref().map_or(0, PartialSnapshot::received_bytes),
-            (Some(digest), _) if digest == checksum::of_chunk(chunk.position, &chunk.data) => {
+            (Some(digest), _)
+                if digest == checksum::chunk_checksum(chunk.position, &chunk.data) =>
+            {
                 chunk.position
             }
-            (Some(_), _) | (None, Some(_)) => return Err(invalid_failure("a chunk was damaged")),
+            (Some(_), _) | (None, Some(_)) => {
+                return Err(invalid_request_error("a chunk was damaged"));
+            }
         };
         let partial = PartialSnapshot::get_if_matching(&mut slot, key, position)?;
         let more = u64::try_from(chunk.data.len()).unwrap_or(u64::MAX);
         if position.saturating_add(more) > key.total_bytes {
-            return Err(invalid_failure("the snapshot exceeds its announced size"));
+            return Err(invalid_request_error(
+                "the snapshot exceeds its announced size",
+            ));
         }
         partial.data.extend_from_slice(&chunk.data);
         partial.last_progress_at = now;
@@ -192,11 +200,11 @@ impl SnapshotBuffers {
     ) -> Result<Vec<u8>, RpcFailure> {
         let mut slot = self.slot(group).lock();
         PartialSnapshot::get_if_matching(&mut slot, key, key.total_bytes)
-            .map_err(|_| invalid_failure("the snapshot is not complete"))?;
+            .map_err(|_| invalid_request_error("the snapshot is not complete"))?;
         let data = slot.take().map(|partial| partial.data).unwrap_or_default();
-        let is_wrong = |sum| sum != checksum::of_bytes(&data);
+        let is_wrong = |sum| sum != checksum::payload_checksum(&data);
         if key.content_checksum.is_some_and(is_wrong) {
-            return Err(invalid_failure("the snapshot was damaged"));
+            return Err(invalid_request_error("the snapshot was damaged"));
         }
         Ok(data)
     }
@@ -217,7 +225,7 @@ impl PartialSnapshot {
         slot.as_mut()
             .filter(|partial| partial.key == *key && partial.received_bytes() == position)
             .ok_or_else(|| {
-                broken_failure("earlier snapshot chunks are missing: query the offset again")
+                broken_rpc_error("earlier snapshot chunks are missing: query the offset again")
             })
     }
 }
@@ -235,7 +243,7 @@ mod tests {
             source: 1 << 32 | 1,
             last_log_id: Some((3, 1 << 32 | 1, 9)),
             total_bytes: u64::try_from(content.len()).unwrap(),
-            content_checksum: Some(checksum::of_bytes(content)),
+            content_checksum: Some(checksum::payload_checksum(content)),
             is_for_witness: false,
         }
     }
@@ -244,7 +252,7 @@ mod tests {
         let position = u64::try_from(position).unwrap();
         SnapshotChunk {
             position,
-            digest: Some(checksum::of_chunk(position, data)),
+            digest: Some(checksum::chunk_checksum(position, data)),
             data: data.into(),
             ..SnapshotChunk::default()
         }

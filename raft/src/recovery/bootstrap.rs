@@ -9,9 +9,9 @@ use types::{ClusterVersion, MembershipVersion};
 use super::data_loss::DataLossReporter;
 use crate::consensus::instance::RaftInstance;
 use crate::consensus::propose::Proposer;
-use crate::consensus::voters::{QUICK_RPC_TIMEOUT, bootstrap_group, request_admission};
+use crate::consensus::voters::{QUICK_RPC_TIMEOUT, bootstrap_group, request_promotion_to_voter};
 use crate::group::ControlGroup;
-use crate::network::hello_all_members;
+use crate::network::send_hello_to_all_members;
 use crate::peers::local::LocalState;
 
 /// The delay between attempts to join or bootstrap the control group.
@@ -29,7 +29,7 @@ pub(crate) async fn join_or_bootstrap(
     let mut is_logged = false;
     let mut reporter = DataLossReporter::new(local, has_quarantine);
     while !running.is_voter() && running.fatal_error().is_none() {
-        let replies = hello_all_members(local, &control.peers, QUICK_RPC_TIMEOUT).await;
+        let replies = send_hello_to_all_members(local, &control.peers, QUICK_RPC_TIMEOUT).await;
         let data_loss = (!running.is_initialized())
             .then(|| reporter.check(local, &replies))
             .flatten();
@@ -40,7 +40,7 @@ pub(crate) async fn join_or_bootstrap(
             tokio::select! {
                 biased;
                 () = running.wait_until_voter() => {}
-                () = request_admission(control, &running) => {}
+                () = request_promotion_to_voter(control, &running) => {}
             }
         } else if is_bootstrap_node
             && !running.is_initialized()
@@ -66,14 +66,16 @@ pub(crate) async fn join_or_bootstrap(
 /// cluster. If `node.toml` has a committed member list, an unreachable member may still hold that cluster, so all
 /// members must reply. A member that has held data never bootstraps: only an operator may discard committed data.
 pub(crate) fn may_bootstrap(local: &LocalState, replies: usize) -> bool {
-    let view = local.roster.current();
+    let view = local.member_list.current();
     let members = view.members().len();
     let needed = if view.version() == MembershipVersion::default() {
         members / 2 + 1
     } else {
         members
     };
-    view.bootstrap_node() == Some(local.member.id) && !local.had_data && replies + 1 >= needed
+    view.bootstrap_node() == Some(local.member.id)
+        && !local.has_held_committed_data
+        && replies + 1 >= needed
 }
 
 /// A message for operators that says why this member has not joined the control group yet.
@@ -100,7 +102,10 @@ pub(crate) fn describe_join_wait(local: &LocalState, replies: &[HelloReply]) -> 
             inside.join(" and ")
         );
     }
-    match local.bootstrap_node().filter(|_| !local.had_data) {
+    match local
+        .bootstrap_node()
+        .filter(|_| !local.has_held_committed_data)
+    {
         Some(bootstrap_node) if bootstrap_node == local.member.id => {
             "there is no cluster yet: this member bootstraps it once a majority of members \
              answers"
@@ -148,7 +153,7 @@ mod tests {
             ..HelloReply::default()
         };
         assert!(describe_join_wait(&a, std::slice::from_ref(&there)).contains("to be added by b"));
-        a.record_left_generation(cluster_generation);
+        a.record_abandoned_generation(cluster_generation);
         assert!(describe_join_wait(&a, &[there]).contains("left the cluster generation of b"));
     }
 
@@ -160,7 +165,7 @@ mod tests {
             format!("waiting for {bootstrap_node}, the only member that can bootstrap it");
         assert!(describe_join_wait(&b, &[]).contains(&for_founder));
         assert!(describe_join_wait(&a, &[]).contains("this member bootstraps it"));
-        a.had_data = true;
+        a.has_held_committed_data = true;
         assert!(describe_join_wait(&a, &[]).contains("or may bootstrap one"));
         let inside = HelloReply {
             control_formed: true,

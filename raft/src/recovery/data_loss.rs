@@ -31,7 +31,8 @@ enum RestoreSource {
 
 fn restore_source(local: &LocalState, replies: &[HelloReply]) -> RestoreSource {
     let of = |node: NodeId| replies.iter().find(|reply| reply.node == u32::from(node.0));
-    let cluster_existed = local.had_data || replies.iter().any(|reply| reply.control_formed);
+    let cluster_existed =
+        local.has_held_committed_data || replies.iter().any(|reply| reply.control_formed);
     let holds = |node| of(node).filter(|reply| reply.control_formed);
     if !cluster_existed {
         return RestoreSource::Available;
@@ -40,7 +41,7 @@ fn restore_source(local: &LocalState, replies: &[HelloReply]) -> RestoreSource {
     if !held.is_empty() {
         let generations = held.iter().map(|reply| reply.control_lineage);
         let newest = generations.filter_map(ClusterGeneration::from_wire).max();
-        if let Some(earlier) = newest.filter(|newest| local.had_later_generation(*newest)) {
+        if let Some(earlier) = newest.filter(|newest| local.has_held_newer_generation(*newest)) {
             return RestoreSource::EarlierGeneration(earlier);
         }
         let leads = |reply: &&HelloReply| reply.control_committed.is_some();
@@ -165,7 +166,7 @@ mod tests {
 
     fn restore_source_for(had_data: bool, replies: &[(NodeId, bool)]) -> RestoreSource {
         let mut local = pair_with_witness(NODE_A);
-        local.had_data = had_data;
+        local.has_held_committed_data = had_data;
         let replies: Vec<_> = replies.iter().copied().map(hello_reply).collect();
         restore_source(&local, &replies)
     }
@@ -217,8 +218,8 @@ mod tests {
     #[test]
     fn peer_in_a_generation_older_than_the_member_list_is_no_restore_source() {
         let mut local = pair_with_witness(NODE_A);
-        local.had_data = true;
-        let members = local.roster.current().members().to_vec();
+        local.has_held_committed_data = true;
+        let members = local.member_list.current().members().to_vec();
         let cluster_generation = ClusterGeneration::first(NODE_B);
         let others = [HelloReply {
             control_lineage: cluster_generation.to_wire(),
@@ -232,7 +233,7 @@ mod tests {
                 generation,
                 index: 7,
             };
-            local.roster = Roster::new(members.clone(), membership_version);
+            local.member_list = Roster::new(members.clone(), membership_version);
             assert_eq!(
                 restore_source(&local, &others),
                 expected,
@@ -244,7 +245,7 @@ mod tests {
     #[test]
     fn data_loss_message_recommends_quarantined_data_before_a_new_cluster() {
         let mut local = pair_with_witness(NODE_A);
-        local.had_data = true;
+        local.has_held_committed_data = true;
         let others = [hello_reply((NODE_B, false)), hello_reply((WITNESS, false))];
         let lacks = |has_quarantine| {
             DataLossReporter::new(&local, has_quarantine)

@@ -15,12 +15,14 @@ use types::{Instant, NodeId};
 use crate::consensus::health::Health;
 use crate::consensus::instance::RaftInstance;
 use crate::consensus::propose::Proposer;
-use crate::consensus::voters::{QUICK_RPC_TIMEOUT, bootstrap_group, request_admission};
+use crate::consensus::voters::{QUICK_RPC_TIMEOUT, bootstrap_group, request_promotion_to_voter};
 use crate::group::{ControlGroup, Group, GroupName, MemberId, MemoryGroup};
-use crate::network::{ClientFactory, WitnessSendGate, hello_all_members, query_incarnations};
+use crate::network::{
+    ClientFactory, WitnessSendGate, query_incarnations, send_hello_to_all_members,
+};
 use crate::peers::join_stall;
-use crate::peers::local::OutdatedPart;
-use crate::replication::changes::ChangeHub;
+use crate::peers::local::OutdatedLocalState;
+use crate::replication::changes::ChangeBroadcaster;
 use crate::replication::pending::PendingChanges;
 use crate::store::{Journal, LogStore, StateMachine, StateObserver};
 
@@ -36,10 +38,10 @@ pub(crate) struct StateGroupSupervisor {
     pub(crate) control: Proposer<ControlGroup>,
     pub(crate) state: Proposer<MemoryGroup>,
     pub(crate) committed: watch::Receiver<ControlState>,
-    pub(crate) change_hub: Arc<ChangeHub>,
+    pub(crate) change_hub: Arc<ChangeBroadcaster>,
     pub(crate) pending_changes: Arc<PendingChanges>,
     /// How often the state group was restarted because the other node's join stalled, since that node was last a voter.
-    pub(crate) stall_recoveries: u32,
+    pub(crate) restarts_for_stalled_join: u32,
 }
 
 /// The reason why this member ended its instance of the in-memory state group.
@@ -107,7 +109,7 @@ impl StateGroupSupervisor {
             Err(reason) => return GenerationEnd::Failed(reason),
         };
         self.pending_changes
-            .set_expected_backlog(carried.session_count());
+            .set_expected_republish_count(carried.session_count());
         self.state.slot.set_instance(Some(running.clone()));
         if self.is_bootstrap_node(current) {
             let founding = bootstrap_group(&running).await;
@@ -128,9 +130,10 @@ impl StateGroupSupervisor {
             }
             self.recover_stalled_join(current, &running).await;
             let local = &self.state.local;
-            let is_healthy = self.state_health() == Health::Ok && self.removed_leader().is_none();
+            let is_healthy =
+                self.state_health() == Health::Ok && self.leader_if_removed_member().is_none();
             // A member that is being removed may see a leader that has no quorum without it.
-            let stays = local.roster.current().may_join(local.member.id);
+            let stays = local.member_list.current().may_join(local.member.id);
             let needs_no_new_generation = is_healthy && stays && running.is_voter();
             self.set_healthy(needs_no_new_generation);
             // An isolated member cannot tell whether the generation is healthy without it.
@@ -168,24 +171,24 @@ impl StateGroupSupervisor {
         running: &RaftInstance<MemoryGroup>,
     ) {
         let local = &self.state.local;
-        let stays = |node: &NodeId| local.roster.current().may_join(*node);
+        let stays = |node: &NodeId| local.member_list.current().may_join(*node);
         let Some(node) = local.other_nodes().find(stays) else {
             return;
         };
         let Some(waited) = local.join_stalled_for(node, state_generation.generation) else {
-            if self.stall_recoveries > 0 && running.voting_incarnation(node).is_some() {
-                self.stall_recoveries = 0;
+            if self.restarts_for_stalled_join > 0 && running.voting_incarnation(node).is_some() {
+                self.restarts_for_stalled_join = 0;
             }
             return;
         };
-        if waited < join_stall::stall_timeout(self.stall_recoveries)
+        if waited < join_stall::stall_timeout(self.restarts_for_stalled_join)
             || !running.raft.is_leader()
             || !self.control_is_healthy()
         {
             return;
         }
         tracing::warn!(event = "join-stalled", %node, ?waited, "the node has not become a voter; restarting the state group");
-        self.stall_recoveries = self.stall_recoveries.saturating_add(1);
+        self.restarts_for_stalled_join = self.restarts_for_stalled_join.saturating_add(1);
         self.set_healthy(false);
         self.propose_generation(state_generation.generation + 1)
             .await;
@@ -224,8 +227,8 @@ impl StateGroupSupervisor {
         if local.needs_rollback_check() {
             let known = query_incarnations(local, &self.state.peers, QUICK_RPC_TIMEOUT).await;
             match known.last_active {
-                Some(incarnation) if local.store_missed_incarnation(incarnation) => {
-                    local.mark_outdated(OutdatedPart::Store);
+                Some(incarnation) if local.store_predates_incarnation(incarnation) => {
+                    local.mark_outdated(OutdatedLocalState::Store);
                     local.complete_rollback_check();
                 }
                 Some(_) => local.complete_rollback_check(),
@@ -233,7 +236,7 @@ impl StateGroupSupervisor {
                 None => return,
             }
         }
-        request_admission(&self.state, running).await;
+        request_promotion_to_voter(&self.state, running).await;
     }
 
     /// Records the voters of the ending generation as active incarnations, because no other record of them remains.
@@ -273,13 +276,13 @@ impl StateGroupSupervisor {
             transport: self.state.peers.clone(),
             id,
             generation: state_generation.to_wire(),
-            witness_order: WitnessSendGate::new(None),
+            witness_send_gate: WitnessSendGate::new(None),
         };
         let observer: Arc<dyn StateObserver<MemoryGroup>> = self.change_hub.clone();
         let probe = local.group_observer(MemoryGroup::NAME, state_generation.to_wire());
         let applied = Arc::clone(self.change_hub.applied_state());
         let machine =
-            StateMachine::new(None, applied, observer, Journal::Discard).with_probe(probe);
+            StateMachine::new(None, applied, observer, Journal::Discard).with_observer(probe);
         RaftInstance::start(clients, machine, LogStore::in_memory(), false).await
     }
 
@@ -290,7 +293,7 @@ impl StateGroupSupervisor {
         let hub = &self.change_hub;
         let missing = hub.with_state(|state| known.sessions_missing_in(state).collect::<Vec<_>>());
         #[cfg(feature = "mutants")]
-        let missing = apply_mutants(missing, self.state.local.member.id);
+        let missing = inject_test_bugs(missing, self.state.local.member.id);
         let neighbors =
             hub.with_state(|state| known.neighbors_missing_in(state).collect::<Vec<_>>());
         if !missing.is_empty() || !neighbors.is_empty() {
@@ -302,7 +305,7 @@ impl StateGroupSupervisor {
             );
         }
         self.pending_changes.requeue(missing, neighbors);
-        self.pending_changes.set_expected_backlog(0);
+        self.pending_changes.set_expected_republish_count(0);
     }
 
     fn state_health(&self) -> Health {
@@ -312,10 +315,10 @@ impl StateGroupSupervisor {
 
     /// The state group's leader, if it is removed or being removed but no longer follows the control group. Such a
     /// leader never learns of its removal, and would not leave by itself.
-    fn removed_leader(&self) -> Option<NodeId> {
+    fn leader_if_removed_member(&self) -> Option<NodeId> {
         let leader = self.state.slot.running_instance()?.leader()?.node;
         let local = &self.state.local;
-        let stays = local.roster.current().may_join(leader);
+        let stays = local.member_list.current().may_join(leader);
         let control = self.control.slot.running_instance()?;
         // A disk failure may have stopped the leader's control group.
         let follows_control = || {
@@ -346,12 +349,13 @@ impl StateGroupSupervisor {
         if local.is_witness() || (current.is_some() && unhealthy_for < QUICK_RPC_TIMEOUT) {
             return;
         }
-        let mut replies = hello_all_members(local, &self.state.peers, QUICK_RPC_TIMEOUT).await;
+        let mut replies =
+            send_hello_to_all_members(local, &self.state.peers, QUICK_RPC_TIMEOUT).await;
         // Ignore members in another cluster generation. Keep those in none yet, which hold no data.
         let cluster_generation = self.control.slot.running_instance();
         let cluster_generation = cluster_generation.map_or(0, |running| running.generation);
         replies.retain(|reply| [0, cluster_generation].contains(&reply.control_lineage));
-        let removed = self.removed_leader();
+        let removed = self.leader_if_removed_member();
         if removed.is_some() && !was_voter && unhealthy_for < 2 * local.timing.new_generation_delay
         {
             // The removed leader may hold the only copy of the state, and may still admit this node.
@@ -359,7 +363,7 @@ impl StateGroupSupervisor {
         }
         apply_leader_health(removed.into_iter().chain([local.member.id]), &mut replies);
         // A member that is being removed may see a leader that has no quorum without it.
-        let view = local.roster.current();
+        let view = local.member_list.current();
         let stays = |node| u8::try_from(node).is_ok_and(|node| view.may_join(NodeId(node)));
         replies.retain(|reply| stays(reply.node));
         let generation = current.map_or(0, |current| current.generation);
@@ -385,7 +389,7 @@ impl StateGroupSupervisor {
 
 /// For mutation testing: removes from `missing` the session changes that the enabled mutant must not republish.
 #[cfg(feature = "mutants")]
-fn apply_mutants(
+fn inject_test_bugs(
     mut missing: Vec<types::SessionChange>,
     local_id: types::NodeId,
 ) -> Vec<types::SessionChange> {

@@ -20,7 +20,7 @@ use crate::store::{AppliedState, StateObserver};
 #[derive(Clone, Debug)]
 pub enum CommittedUpdate {
     /// The whole current state. A consumer gets it first, and again whenever it falls behind. The consumer may hold
-    /// newer sessions, so only an audit ([`ChangeStream::drain_and_query`]) may delete those that are missing here.
+    /// newer sessions, so only an audit ([`ChangeStream::drain_updates_and_read_state`]) may delete those that are missing here.
     Snapshot(Arc<ClusterState>),
     /// A batch of changes proposed by one node.
     Batch {
@@ -106,7 +106,7 @@ impl ChangeStream {
     ///
     /// Applying is blocked meanwhile, so `query` must be fast. Cloning the state is fast too, but every shard that
     /// changes while the clone lives is copied.
-    pub fn drain_and_query<T>(
+    pub fn drain_updates_and_read_state<T>(
         &mut self,
         query: impl FnOnce(&ClusterState, u64) -> T,
     ) -> Option<(Vec<CommittedUpdate>, T)> {
@@ -145,7 +145,7 @@ impl ChangeStream {
 
 /// Distributes committed state group updates to all local consumers.
 #[derive(Debug)]
-pub(crate) struct ChangeHub {
+pub(crate) struct ChangeBroadcaster {
     local_id: NodeId,
     queue_capacity: usize,
     clock: Clock,
@@ -169,7 +169,7 @@ impl Consumer {
     }
 }
 
-impl ChangeHub {
+impl ChangeBroadcaster {
     pub(crate) fn new(local_id: NodeId, queue_capacity: usize, clock: Clock) -> Self {
         Self {
             local_id,
@@ -214,7 +214,7 @@ impl ChangeHub {
     }
 }
 
-impl StateObserver<MemoryGroup> for ChangeHub {
+impl StateObserver<MemoryGroup> for ChangeBroadcaster {
     fn on_applied(
         &self,
         index: u64,
@@ -269,7 +269,7 @@ mod tests {
         })
     }
 
-    fn apply_empty_batch(hub: &ChangeHub, sequence: u64) {
+    fn apply_empty_batch(hub: &ChangeBroadcaster, sequence: u64) {
         let outcome = StateOutcome::Applied { stale: Vec::new() };
         hub.on_applied(
             1,
@@ -281,7 +281,7 @@ mod tests {
 
     #[tokio::test]
     async fn consumer_receives_a_snapshot_first_and_then_batches() {
-        let hub = ChangeHub::new(NodeId(1), 4, Clock::start());
+        let hub = ChangeBroadcaster::new(NodeId(1), 4, Clock::start());
         let mut changes = hub.subscribe();
         assert!(matches!(
             changes.next().await,
@@ -300,7 +300,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn queued_batch_carries_the_time_at_which_it_was_applied() {
         let clock = Clock::start();
-        let hub = ChangeHub::new(NodeId(1), 4, clock);
+        let hub = ChangeBroadcaster::new(NodeId(1), 4, clock);
         let mut changes = hub.subscribe();
         assert!(matches!(
             changes.next().await,
@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn checksum_history_is_cleared_when_the_state_is_replaced() {
-        let hub = ChangeHub::new(NodeId(1), 4, Clock::start());
+        let hub = ChangeBroadcaster::new(NodeId(1), 4, Clock::start());
         apply_empty_batch(&hub, 1);
         assert!(hub.checksum_at(1).is_some());
         hub.on_state_replaced(0, &ClusterState::default());
@@ -325,12 +325,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn drain_and_query_returns_queued_batches_and_fails_while_the_consumer_is_behind() {
-        let hub = ChangeHub::new(NodeId(1), 2, Clock::start());
+    async fn draining_updates_returns_queued_batches_and_fails_while_the_consumer_is_behind() {
+        let hub = ChangeBroadcaster::new(NodeId(1), 2, Clock::start());
         let mut changes = hub.subscribe();
         let sessions = |state: &ClusterState, _| state.session_count();
         assert!(
-            changes.drain_and_query(sessions).is_none(),
+            changes.drain_updates_and_read_state(sessions).is_none(),
             "the initial snapshot is pending"
         );
         assert!(matches!(
@@ -339,15 +339,15 @@ mod tests {
         ));
         apply_empty_batch(&hub, 1);
         apply_empty_batch(&hub, 2);
-        let (waiting, held) = changes.drain_and_query(sessions).unwrap();
+        let (waiting, held) = changes.drain_updates_and_read_state(sessions).unwrap();
         assert_eq!((waiting.len(), held), (2, 0));
-        let (waiting, _) = changes.drain_and_query(sessions).unwrap();
+        let (waiting, _) = changes.drain_updates_and_read_state(sessions).unwrap();
         assert_eq!(waiting.len(), 0);
         for sequence in 3..=5 {
             apply_empty_batch(&hub, sequence);
         }
         assert!(
-            changes.drain_and_query(sessions).is_none(),
+            changes.drain_updates_and_read_state(sessions).is_none(),
             "it fell behind"
         );
         assert!(matches!(
@@ -358,7 +358,7 @@ mod tests {
 
     #[tokio::test]
     async fn slow_consumer_receives_a_snapshot_instead_of_the_missed_batches() {
-        let hub = ChangeHub::new(NodeId(2), 2, Clock::start());
+        let hub = ChangeBroadcaster::new(NodeId(2), 2, Clock::start());
         let mut changes = hub.subscribe();
         assert!(matches!(
             changes.next().await,

@@ -13,10 +13,10 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use types::{Epoch, Giid, NeighborRecord, SessionChange, SessionId};
 
-use crate::error::PublishRefused;
+use crate::error::ChangeQueueFull;
 
 /// Each batch reserves 1/N of its size for changes that are being republished, so that new changes cannot starve them.
-const BACKLOG_SHARE_DIVISOR: usize = 8;
+const REPUBLISH_BATCH_SHARE_DIVISOR: usize = 8;
 
 /// The queue of local session and neighbour changes, shared between their producers and the task that proposes them.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ impl ChangeQueue {
                 let ahead = usize::try_from(entry.get() - self.dequeued_count).ok();
                 let known = ahead.and_then(|ahead| self.sessions.get_mut(ahead));
                 if let Some(known) = known
-                    && change.rank() > known.rank()
+                    && change.epoch_and_version() > known.epoch_and_version()
                 {
                     *known = change;
                 }
@@ -79,7 +79,8 @@ impl ChangeQueue {
 
     fn record_removal(&mut self, change: &SessionChange) {
         if matches!(change, SessionChange::Remove { .. }) {
-            self.tombstones.insert(change.id(), change.rank());
+            self.tombstones
+                .insert(change.id(), change.epoch_and_version());
         }
     }
 
@@ -102,29 +103,32 @@ impl PendingChanges {
         &self,
         sessions: Vec<SessionChange>,
         neighbors: Vec<NeighborRecord>,
-    ) -> Result<(), PublishRefused> {
-        let mut refused = 0;
+    ) -> Result<(), ChangeQueueFull> {
+        let mut refused_count = 0;
         let mut queue = self.queue.lock();
         for change in sessions {
             let full = queue.len() >= self.limit;
-            refused += usize::from(!queue.add(change, full));
+            refused_count += usize::from(!queue.add(change, full));
         }
         for neighbor in neighbors {
             let key = (neighbor.interface, neighbor.ip);
             if queue.len() >= self.limit && !queue.neighbors.contains_key(&key) {
-                refused += 1;
+                refused_count += 1;
             } else {
                 queue.neighbors.insert(key, neighbor);
             }
         }
-        let pending = queue.len();
-        queue.refused_count += u64::try_from(refused).unwrap_or(u64::MAX);
+        let queued_count = queue.len();
+        queue.refused_count += u64::try_from(refused_count).unwrap_or(u64::MAX);
         drop(queue);
         self.notify.notify_one();
-        if refused == 0 {
+        if refused_count == 0 {
             Ok(())
         } else {
-            Err(PublishRefused { refused, pending })
+            Err(ChangeQueueFull {
+                refused_count,
+                queued_count,
+            })
         }
     }
 
@@ -161,7 +165,7 @@ impl PendingChanges {
             queue.tombstones.shrink_to(limit);
         }
         let neighbors: Vec<_> = std::mem::take(&mut queue.neighbors).into_values().collect();
-        let kept_free = (limit / BACKLOG_SHARE_DIVISOR).min(queue.republish_backlog.len());
+        let kept_free = (limit / REPUBLISH_BATCH_SHARE_DIVISOR).min(queue.republish_backlog.len());
         let count = (limit - kept_free).min(queue.sessions.len());
         let mut sessions: Vec<_> = queue.sessions.drain(..count).collect();
         for change in &sessions {
@@ -175,7 +179,7 @@ impl PendingChanges {
         {
             let tombstone = queue.tombstones.get(&change.id());
             // The removal itself must pass, because only an earlier generation may have received it.
-            if tombstone.is_none_or(|tombstone| change.rank() >= *tombstone) {
+            if tombstone.is_none_or(|tombstone| change.epoch_and_version() >= *tombstone) {
                 queue.record_removal(&change);
                 sessions.push(change);
             }
@@ -194,14 +198,14 @@ impl PendingChanges {
     }
 
     /// The number of changes from an earlier state generation that are queued, in flight or expected.
-    pub(crate) fn backlog_len(&self) -> usize {
+    pub(crate) fn pending_republish_count(&self) -> usize {
         let queue = self.queue.lock();
         queue.republish_backlog.len() + queue.expected_backlog + queue.backlog_in_flight
     }
 
     /// Sets the estimated number of changes to republish to a new state generation, which is reported until they are
     /// queued.
-    pub(crate) fn set_expected_backlog(&self, count: usize) {
+    pub(crate) fn set_expected_republish_count(&self, count: usize) {
         self.queue.lock().expected_backlog = count;
     }
 
@@ -265,9 +269,9 @@ mod tests {
         );
         assert_eq!(
             refused,
-            Err(PublishRefused {
-                refused: 1,
-                pending: 2
+            Err(ChangeQueueFull {
+                refused_count: 1,
+                queued_count: 2
             })
         );
         assert_eq!(pending.refused_count(), 1);
@@ -330,13 +334,13 @@ mod tests {
         let pending = PendingChanges::new(100);
         pending.add(vec![session_removal(15, 2)], vec![]).unwrap();
         assert_eq!(pending.take_batch(8).0, [session_removal(15, 2)]);
-        pending.set_expected_backlog(2);
+        pending.set_expected_republish_count(2);
         pending.requeue(vec![session_removal(15, 1), session_removal(16, 1)], vec![]);
-        pending.set_expected_backlog(0);
+        pending.set_expected_republish_count(0);
         assert_eq!(pending.take_batch(8).0, [session_removal(16, 1)]);
-        assert_eq!((pending.backlog_len(), pending.len()), (1, 0));
+        assert_eq!((pending.pending_republish_count(), pending.len()), (1, 0));
         pending.mark_batch_committed();
-        assert_eq!(pending.backlog_len(), 0);
+        assert_eq!(pending.pending_republish_count(), 0);
         // The removal itself is sent again, because the new generation never received it.
         pending.requeue(vec![session_removal(15, 2)], vec![]);
         assert_eq!(pending.take_batch(8).0, [session_removal(15, 2)]);
@@ -350,7 +354,7 @@ mod tests {
         pending.requeue(many(1_000..1_004), vec![]);
         pending.add(many(0..40), vec![]).unwrap();
         let mut batches = 0;
-        while pending.backlog_len() > 0 {
+        while pending.pending_republish_count() > 0 {
             let (sessions, _) = pending.take_batch(16);
             assert_eq!(sessions.len(), 16);
             pending.mark_batch_committed();

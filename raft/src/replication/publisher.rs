@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use raft_state::{Batch, Incarnation, NameInterner, StateCommand};
 
-use super::changes::ChangeHub;
+use super::changes::ChangeBroadcaster;
 use super::pending::PendingChanges;
 use crate::consensus::propose::Proposer;
 use crate::group::MemoryGroup;
@@ -26,13 +26,13 @@ const MAX_UNAPPLIED_BATCHES: usize = 16;
 /// witness.
 const PEER_DOWN_BATCH_FACTOR: usize = 8;
 /// How many normal-sized batches of changes may be logged between two log compactions while the peer is down.
-const PEER_DOWN_COMPACT_BATCHES: usize = 12;
+const BATCHES_PER_COMPACTION_WITHOUT_PEER: usize = 12;
 
 /// The task that proposes the queued local changes to the state group, in batches.
 pub(crate) struct BatchPublisher {
     pub(crate) proposer: Proposer<MemoryGroup>,
     pub(crate) pending: Arc<PendingChanges>,
-    pub(crate) change_hub: Arc<ChangeHub>,
+    pub(crate) change_hub: Arc<ChangeBroadcaster>,
 }
 
 impl BatchPublisher {
@@ -70,7 +70,8 @@ impl BatchPublisher {
             self.propose(&StateCommand::Batch(Arc::clone(&batch))).await;
             self.pending.mark_batch_committed();
             logged_alone += if is_alone { sessions.len() } else { 0 };
-            if logged_alone >= local.limits.max_batch_changes * PEER_DOWN_COMPACT_BATCHES {
+            if logged_alone >= local.limits.max_batch_changes * BATCHES_PER_COMPACTION_WITHOUT_PEER
+            {
                 logged_alone = 0;
                 self.compact_log().await;
             }
@@ -103,7 +104,7 @@ impl BatchPublisher {
     /// and requeues those lost with an earlier generation.
     async fn wait_for_changes(&self, unapplied: &mut UnappliedBatches) {
         loop {
-            self.update_unapplied(unapplied);
+            self.update_unapplied_batches(unapplied);
             if unapplied.len() < MAX_UNAPPLIED_BATCHES && !self.pending.is_empty() {
                 return;
             }
@@ -117,7 +118,7 @@ impl BatchPublisher {
         }
     }
 
-    fn update_unapplied(&self, unapplied: &mut UnappliedBatches) {
+    fn update_unapplied_batches(&self, unapplied: &mut UnappliedBatches) {
         if unapplied.len() == 0 {
             return;
         }
@@ -138,7 +139,9 @@ impl BatchPublisher {
         // The remaining batches belong to the current generation, as does the state. Across generations, a higher
         // sequence number would not prove that a lower one was applied.
         let local_id = self.proposer.local.member.id;
-        let applied = self.change_hub.with_state(|it| it.last_batch(local_id));
+        let applied = self
+            .change_hub
+            .with_state(|it| it.last_applied_batch(local_id));
         unapplied.drop_applied(applied);
     }
 

@@ -13,7 +13,7 @@ use crate::store::{decode, encode};
 
 /// The encoded member list for a hello reply to `requester`; empty unless that is a witness and a list is committed.
 pub(super) fn encode_members_for(local: &LocalState, requester: &Member) -> Vec<u8> {
-    let view = local.roster.current();
+    let view = local.member_list.current();
     if requester.kind != MemberKind::Witness || view.committed_list().is_empty() {
         return Vec::new();
     }
@@ -39,7 +39,7 @@ pub(super) fn adopt_member_list(
         return;
     };
     let membership_version = MembershipVersion { generation, index };
-    let view = local.roster.current();
+    let view = local.member_list.current();
     let is_unknown = |record: &MemberRecord| {
         view.get(record.id)
             .is_none_or(|known| known.addresses != record.addresses)
@@ -49,6 +49,6 @@ pub(super) fn adopt_member_list(
         && list.iter().any(is_unknown)
     {
         tracing::info!(from = reply.name, %membership_version, "learned a newer member list");
-        local.roster.update(&list, membership_version);
+        local.member_list.update(&list, membership_version);
     }
 }

@@ -26,8 +26,8 @@ use openraft::raft::{AppendEntriesRequest, AppendError, SnapshotResponse, Stream
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::consensus::instance::RaftInstance;
-use crate::group::{Group, GroupName, LogId, SnapshotOf, TypeConfig, Vote};
-use crate::protocol::codec::broken_failure;
+use crate::group::{Group, GroupName, GroupSnapshot, LogId, TypeConfig, Vote};
+use crate::protocol::codec::broken_rpc_error;
 use crate::protocol::transport::RpcFailure;
 use crate::protocol::validate_request::{InvalidRpc, RpcValidator};
 
@@ -76,7 +76,7 @@ impl DispatchLocks {
             if let Some(vote_delivery) = vote_delivery {
                 vote_delivery.await;
             }
-            let reply = pending_reply.await.map_err(broken_failure)?;
+            let reply = pending_reply.await.map_err(broken_rpc_error)?;
             // The wire format has no field for a conflict hint.
             Ok(reply.map_err(Into::into))
         }
@@ -89,10 +89,10 @@ impl DispatchLocks {
         &self,
         running: &RaftInstance<G>,
         (validator, vote): (RpcValidator, Vote<G>),
-        snapshot: SnapshotOf<G>,
+        snapshot: GroupSnapshot<G>,
     ) -> Result<SnapshotResponse<TypeConfig<G>>, RpcFailure> {
         let guard = self.lock(G::NAME).await;
-        let check = move |state: &RaftState<TypeConfig<G>>, snapshot: &mut SnapshotOf<G>| {
+        let check = move |state: &RaftState<TypeConfig<G>>, snapshot: &mut GroupSnapshot<G>| {
             validator.validate_snapshot::<G>(state, &vote, &snapshot.meta)
         };
         let (mut snapshot, committed_if_new_vote) =
@@ -106,7 +106,7 @@ impl DispatchLocks {
         let is_in_log = running.raft.with_raft_state(move |state| {
             last.is_some_and(|last| state.log_ids.get(last.index) == Some(last))
         });
-        if is_in_log.await.map_err(broken_failure)? {
+        if is_in_log.await.map_err(broken_rpc_error)? {
             // The log has caught up since the snapshot was sent, so only commit the entries. openraft expects no
             // snapshot here, and would lose track of the later entries.
             let committed = AppendEntriesRequest::<TypeConfig<G>> {
@@ -118,12 +118,12 @@ impl DispatchLocks {
             let pending_reply =
                 poll_once(async move { raft.append_entries(committed).await }).await;
             drop(guard);
-            let reply = pending_reply.await.map_err(broken_failure)?;
+            let reply = pending_reply.await.map_err(broken_rpc_error)?;
             return Ok(SnapshotResponse::new(match reply {
                 Ok(_) => vote,
                 Err(AppendError::HigherVote(higher)) => higher,
                 Err(AppendError::Conflict { .. }) => {
-                    return Err(broken_failure("an entry that was there"));
+                    return Err(broken_rpc_error("an entry that was there"));
                 }
             }));
         }
@@ -135,12 +135,12 @@ impl DispatchLocks {
             let taken = running.raft.with_raft_state(move |state| {
                 state.local_committed() >= last.as_ref() || *state.vote_ref() > vote
             });
-            if taken.await.map_err(broken_failure)? {
+            if taken.await.map_err(broken_rpc_error)? {
                 drop(guard);
-                return installing.await.map_err(broken_failure);
+                return installing.await.map_err(broken_rpc_error);
             }
         }
-        installing.await.map_err(broken_failure)
+        installing.await.map_err(broken_rpc_error)
     }
 }
 
@@ -155,7 +155,7 @@ pub(super) async fn validate_against_state<G: Group, Q: Send + 'static>(
     let checked = running
         .raft
         .with_raft_state(move |state| check(state, &mut request).map(|()| request));
-    let checked = checked.await.map_err(broken_failure)?;
+    let checked = checked.await.map_err(broken_rpc_error)?;
     if let (Err(InvalidRpc::ConflictsWithCommitted(index)), Some(vote)) = (&checked, vote) {
         running.record_log_conflict(vote, *index);
     }

@@ -16,7 +16,7 @@ use super::Server;
 use super::dispatch::{PendingAppendReply, validate_against_state};
 use crate::consensus::instance::RaftInstance;
 use crate::consensus::propose::leader::propose_locally;
-use crate::consensus::slot::InstanceSlot;
+use crate::consensus::slot::CurrentRaftInstance;
 use crate::consensus::voters;
 use crate::consensus::voters::QUICK_RPC_TIMEOUT;
 use crate::group::async_runtime::run_blocking;
@@ -24,10 +24,10 @@ use crate::group::{Group, GroupName, MemberId, TypeConfig};
 use crate::peers::traces;
 use crate::protocol::checksum;
 use crate::protocol::codec::{
-    broken_failure, decode_append, decode_request, encode_reply, invalid_failure, refused_failure,
-    require_header,
+    broken_rpc_error, decode_append, decode_request, encode_reply, invalid_request_error,
+    refused_request_error, require_header,
 };
-use crate::protocol::entry_run::FORM_QUIET;
+use crate::protocol::entry_run::ENCODING_PLAIN_WITH_IDLE_FLAG;
 use crate::protocol::messages::{AppendReply, VoteRequest};
 use crate::protocol::snapshot_buffer::SnapshotHeader;
 use crate::protocol::transport::{ReplyStream, RpcFailure};
@@ -50,7 +50,7 @@ fn take_until_inclusive<T>(
 impl Server {
     pub(super) async fn traced_call<G: Group>(
         &self,
-        slot: &InstanceSlot<G>,
+        slot: &CurrentRaftInstance<G>,
         message: &Message,
         source: MemberId,
     ) -> Result<Reply, RpcFailure> {
@@ -71,7 +71,7 @@ impl Server {
 
     async fn handle_call<G: Group>(
         &self,
-        slot: &InstanceSlot<G>,
+        slot: &CurrentRaftInstance<G>,
         message: &Message,
         source: MemberId,
     ) -> Result<Reply, RpcFailure> {
@@ -81,7 +81,7 @@ impl Server {
             let joiner = decode_request(payload)?;
             return self.handle_group_join(slot, header, (source, joiner)).await;
         }
-        let running = Self::addressed_instance(slot, header)?;
+        let running = Self::raft_instance_for_header(slot, header)?;
         let (raft, validator) = (&running.raft, self.validator_for(source));
         match message.kind() {
             Kind::Append => {
@@ -97,7 +97,7 @@ impl Server {
             }
             Kind::Vote | Kind::PreVote => self.handle_vote(&running, validator, message).await,
             Kind::TransferLeader if self.local.is_witness() => {
-                Err(refused_failure("a witness cannot be the leader"))
+                Err(refused_request_error("a witness cannot be the leader"))
             }
             Kind::TransferLeader => {
                 let validated = validate_against_state(
@@ -107,17 +107,17 @@ impl Server {
                     move |state, request| validator.validate_leader_transfer::<G>(state, request),
                 );
                 let response = raft.handle_transfer_leader(validated.await?).await;
-                encode_reply(&response.map_err(broken_failure)?)
+                encode_reply(&response.map_err(broken_rpc_error)?)
             }
             Kind::Propose => {
                 let command: Vec<u8> = decode_request(payload)?;
                 let command = G::Command::decode(&command)
-                    .map_err(|error| invalid_failure(error.to_string()))?;
+                    .map_err(|error| invalid_request_error(error.to_string()))?;
                 validator.validate_proposal::<G>(&command)?;
                 encode_reply(&propose_locally(&running, command).await)
             }
             Kind::Join | Kind::Yield | Kind::Unspecified => {
-                Err(invalid_failure("unknown request type"))
+                Err(invalid_request_error("unknown request type"))
             }
         }
     }
@@ -131,31 +131,34 @@ impl Server {
         message: &Message,
     ) -> Result<Reply, RpcFailure> {
         if G::NAME == GroupName::Control
-            && !self.local.is_confirmed_current(QUICK_RPC_TIMEOUT).await
+            && !self
+                .local
+                .wait_until_confirmed_up_to_date(QUICK_RPC_TIMEOUT)
+                .await
         {
-            return Err(refused_failure(
+            return Err(refused_request_error(
                 "this member has not yet verified that its store is current",
             ));
         }
-        running.leave_quiet_mode().await;
+        running.leave_idle_mode().await;
         let request: VoteRequest = decode_request(&message.payload)?;
         let validated = running.raft.with_raft_state(move |state| {
             validator
                 .validate_vote_request::<G>(state, &request)
                 .map(|()| request.into_openraft::<G>(*state.vote_ref()))
         });
-        let request = validated.await.map_err(broken_failure)??;
+        let request = validated.await.map_err(broken_rpc_error)??;
         let response = if message.kind() == Kind::Vote {
             running.raft.vote(request).await
         } else {
             running.raft.pre_vote(request).await
         };
-        encode_reply(&response.map_err(broken_failure)?)
+        encode_reply(&response.map_err(broken_rpc_error)?)
     }
 
     async fn handle_group_join<G: Group>(
         &self,
-        slot: &InstanceSlot<G>,
+        slot: &CurrentRaftInstance<G>,
         header: &Header,
         (source, joiner): (MemberId, (u64, u8)),
     ) -> Result<Reply, RpcFailure> {
@@ -164,7 +167,7 @@ impl Server {
         }
         let running = slot.running_instance();
         let Some(running) = running.filter(|it| it.generation == header.generation) else {
-            return Err(refused_failure("another generation runs here"));
+            return Err(refused_request_error("another generation runs here"));
         };
         if G::NAME == GroupName::Control {
             self.local
@@ -176,7 +179,7 @@ impl Server {
     /// Passes a stream of append requests to the group's instance. They are pipelined, and answered in order.
     pub(super) fn handle_append_stream<G: Group>(
         &self,
-        slot: &Arc<InstanceSlot<G>>,
+        slot: &Arc<CurrentRaftInstance<G>>,
         first: Message,
         rest: BoxStream<'static, Result<Message, RpcFailure>>,
     ) -> ReplyStream {
@@ -207,13 +210,13 @@ impl Server {
     /// Checks and dispatches one append request of a stream, after all earlier ones.
     async fn handle_streamed_append<G: Group>(
         &self,
-        slot: &InstanceSlot<G>,
+        slot: &CurrentRaftInstance<G>,
         message: &Message,
     ) -> Result<PendingAppendReply<G>, RpcFailure> {
         let (_group, source) = self.check_header(message.header.as_ref())?;
         let header = require_header(message.header.as_ref())?;
         checksum::verify_request(message)?;
-        let running = Self::addressed_instance(slot, header)?;
+        let running = Self::raft_instance_for_header(slot, header)?;
         self.local.mark_seen(source.node);
         let entries = decode_append::<G>(message)?;
         if let Some(context) = traces::received_trace(message.trace.as_ref())
@@ -222,7 +225,8 @@ impl Server {
             self.local.traces.insert(key, context);
         }
         let span = self.server_span::<G>(message, source);
-        let is_quiet = message.form == FORM_QUIET && self.local.allows_quiet_mode();
+        let is_quiet =
+            message.form == ENCODING_PLAIN_WITH_IDLE_FLAG && self.local.allows_quiet_mode();
         let vote = entries.vote;
         let dispatch = self.dispatch_append(slot, &running, self.validator_for(source), entries);
         let pending_reply = dispatch.await?;
@@ -244,7 +248,7 @@ impl Server {
     /// quorum without this member, the request counts as leader contact even before the reply.
     async fn dispatch_append<G: Group>(
         &self,
-        slot: &InstanceSlot<G>,
+        slot: &CurrentRaftInstance<G>,
         running: &RaftInstance<G>,
         validator: RpcValidator,
         entries: AppendEntriesRequest<TypeConfig<G>>,
@@ -261,12 +265,12 @@ impl Server {
     /// Receives and installs a snapshot stream, or replies to a query for the received offset.
     pub(super) async fn receive_snapshot<G: Group>(
         &self,
-        slot: &InstanceSlot<G>,
+        slot: &CurrentRaftInstance<G>,
         (first, source): (SnapshotChunk, MemberId),
         mut rest: BoxStream<'_, Result<SnapshotChunk, RpcFailure>>,
     ) -> Result<Reply, RpcFailure> {
         let header = require_header(first.header.as_ref())?;
-        let running = Self::addressed_instance(slot, header)?;
+        let running = Self::raft_instance_for_header(slot, header)?;
         let header = SnapshotHeader::<G>::read(&first, self.local.member.kind)?;
         let (vote, meta, key) = (header.vote, header.meta, header.key);
         let validator = self.validator_for(source);
@@ -299,10 +303,10 @@ impl Server {
         self.local.stats.for_group(G::NAME).snapshot_bytes = data.len() as u64;
         let state = run_blocking(move || G::State::decode(&data))
             .await
-            .map_err(broken_failure)?;
+            .map_err(broken_rpc_error)?;
         let snapshot = Snapshot {
             meta,
-            snapshot: state.map_err(|error| invalid_failure(error.to_string()))?,
+            snapshot: state.map_err(|error| invalid_request_error(error.to_string()))?,
         };
         let locks = &self.dispatch_locks;
         let dispatch = locks.dispatch_snapshot(&running, (validator, vote), snapshot);

@@ -8,7 +8,9 @@ use runtime::watch;
 use types::{Instant, NodeId};
 
 use super::{Server, discovery};
-use crate::network::requests::{HELLO_INTERVAL, are_both_nodes, has_control_status, send_hellos};
+use crate::network::requests::{
+    HELLO_INTERVAL, has_control_group_status, is_neither_a_witness, send_hellos,
+};
 use crate::peers::local::LocalState;
 use crate::protocol::transport::SharedTransport;
 
@@ -29,7 +31,7 @@ pub(crate) async fn poll_members(
     loop {
         let now = local.clock.now();
         server.local.snapshot_buffers.discard_expired(now);
-        let peer_lost = local.quiet_mode.next_peer_loss();
+        let peer_lost = local.quiet_mode.wait_for_peer_failure();
         // Quiet members are polled together, so that their `last_seen_ago` values stay comparable.
         let is_idle = local.quiet_mode.is_idle();
         let is_due = |id: &NodeId| is_idle || known.get(id).is_none_or(|it| now >= it.next_poll_at);
@@ -94,9 +96,9 @@ impl PolledMember {
         let same = earlier.is_some_and(|earlier| {
             without_volatile_fields(&earlier.reply) == without_volatile_fields(reply)
         });
-        let settled = same && has_control_status(reply) && reply.generation != 0;
+        let settled = same && has_control_group_status(reply) && reply.generation != 0;
         let now = local.clock.now();
-        let delay = if settled && !are_both_nodes(local, node) {
+        let delay = if settled && !is_neither_a_witness(local, node) {
             SLOW_HELLO_INTERVAL
         } else {
             Duration::ZERO

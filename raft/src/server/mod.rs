@@ -30,32 +30,32 @@ use self::dispatch::DispatchLocks;
 pub(crate) use self::hello_poll::poll_members;
 use crate::consensus::health::Health;
 use crate::consensus::instance::RaftInstance;
-use crate::consensus::slot::InstanceSlot;
+use crate::consensus::slot::CurrentRaftInstance;
 use crate::group::{ControlGroup, Group, GroupName, LogId, MemberId, MemoryGroup};
-use crate::network::requests::{HELLO_INTERVAL, are_both_nodes};
+use crate::network::requests::{HELLO_INTERVAL, is_neither_a_witness};
 use crate::peers::local::LocalState;
 use crate::peers::removal::RemovalNotice;
 use crate::peers::status_message::StatusMessage;
 use crate::plan::{Member, MemberKind};
-use crate::protocol::codec::{invalid_failure, refused_failure, require_header};
+use crate::protocol::codec::{invalid_request_error, refused_request_error, require_header};
 use crate::protocol::transport::{ReplyStream, RpcFailure};
 use crate::protocol::validate_request::RpcValidator;
 use crate::protocol::{checksum, codec, version};
 use crate::recovery::cluster_generation::{ClusterGenerationStatus, StepDownOffer};
-use crate::replication::changes::ChangeHub;
+use crate::replication::changes::ChangeBroadcaster;
 use crate::store::StorageHealth;
 
 /// Handles RPCs from other members, independently of the transport. Cheap to clone.
 #[derive(Clone)]
 pub struct Server {
     pub(crate) local: Arc<LocalState>,
-    pub(crate) control: Arc<InstanceSlot<ControlGroup>>,
-    pub(crate) state: Arc<InstanceSlot<MemoryGroup>>,
+    pub(crate) control: Arc<CurrentRaftInstance<ControlGroup>>,
+    pub(crate) state: Arc<CurrentRaftInstance<MemoryGroup>>,
     pub(crate) generation_status: watch::Receiver<ClusterGenerationStatus>,
     /// Passes the other node's step-down offers to the control group's supervisor.
     pub(crate) step_down_offers: mpsc::Sender<StepDownOffer>,
     pub(crate) dispatch_locks: Arc<DispatchLocks>,
-    pub(crate) change_hub: Arc<ChangeHub>,
+    pub(crate) change_hub: Arc<ChangeBroadcaster>,
     pub(crate) storage_health: watch::Receiver<StorageHealth>,
 }
 
@@ -73,7 +73,7 @@ impl Server {
     }
 
     fn member(&self, node: NodeId) -> Result<Member, RpcFailure> {
-        let known = self.local.roster.current().get(node).cloned();
+        let known = self.local.member_list.current().get(node).cloned();
         known.ok_or_else(|| {
             RpcFailure::Unauthenticated(format!("node {node} is not a member of this cluster"))
         })
@@ -109,15 +109,17 @@ impl Server {
         source: MemberId,
     ) -> Result<Reply, RpcFailure> {
         let request: StepDownRequest = codec::decode_request(&message.payload)?;
-        let view = self.local.roster.current();
+        let view = self.local.member_list.current();
         let sender = view.get(source.node);
         // A witness has no generation of its own to give up, and its certificate may be easy to steal.
         if self.local.kind_of(source.node) == MemberKind::Witness {
-            return Err(invalid_failure("a witness cannot send a yield request"));
+            return Err(invalid_request_error(
+                "a witness cannot send a yield request",
+            ));
         }
         let (local, claimed) = (&self.local, request.rank.cluster_generation);
         if local.is_implausible_generation(claimed.generation, source.node) {
-            return Err(invalid_failure(
+            return Err(invalid_request_error(
                 "the cluster generation is implausibly high",
             ));
         }
@@ -125,13 +127,13 @@ impl Server {
         if sender.is_none_or(|sender| sender.name != request.rank.name)
             || generation != Some(claimed.to_wire())
         {
-            return Err(invalid_failure(
+            return Err(invalid_request_error(
                 "a member may send this request only for itself",
             ));
         }
         let (reply, reply_receiver) = oneshot::channel();
         let offer = StepDownOffer { request, reply };
-        let busy = |_| refused_failure("another yield request is in progress");
+        let busy = |_| refused_request_error("another yield request is in progress");
         self.step_down_offers.try_send(offer).map_err(busy)?;
         codec::encode_reply(&await_step_down_reply(reply_receiver).await?)
     }
@@ -151,18 +153,18 @@ impl Server {
             if message.header.as_ref() == Some(&first_header) {
                 return Ok(message);
             }
-            Err(invalid_failure(
+            Err(invalid_request_error(
                 "the sender or group changed within a stream",
             ))
         });
         let rest = rest.boxed();
         Ok(match group {
             GroupName::Control => {
-                Self::addressed_instance(&*self.control, &header)?;
+                Self::raft_instance_for_header(&*self.control, &header)?;
                 self.handle_append_stream(&self.control, first, rest)
             }
             GroupName::State => {
-                Self::addressed_instance(&*self.state, &header)?;
+                Self::raft_instance_for_header(&*self.state, &header)?;
                 self.handle_append_stream(&self.state, first, rest)
             }
         })
@@ -189,10 +191,14 @@ impl Server {
         let timeout = self.local.timing.state.election_max * 2;
         let control = self.control.running_instance();
         let state = self.state.running_instance();
-        let unseen = |seen| self.local.status_messages.local_if_unseen(seen);
+        let unseen = |seen| {
+            self.local
+                .status_messages
+                .own_message_if_changed_since(seen)
+        };
         let status_message = request.notice_seen.and_then(unseen).unwrap_or_default();
         let generation_status = self.generation_status.get();
-        let rank = generation_status.rank.as_ref();
+        let rank = generation_status.conflict_precedence.as_ref();
         let state_voter = state.as_ref().is_some_and(RaftInstance::is_voter);
         let health = self.state.health(self.local.clock.now(), timeout);
         let leader = state.as_ref().and_then(RaftInstance::leader);
@@ -237,9 +243,9 @@ impl Server {
                 control.and_then(|group| group.voting_incarnation(requester.id)),
             ),
             dismissal: None,
-            trouble: self.fault(),
+            trouble: self.fault_description(),
             unix_s: self.local.clock.unix_millis() / 1_000,
-            ..self.join_related_fields(&requester, is_initialized)
+            ..self.hello_reply_for_joining_member(&requester, is_initialized)
         })
     }
 
@@ -248,16 +254,19 @@ impl Server {
     fn accept_hello(&self, request: &HelloRequest) -> Result<Member, RpcFailure> {
         let local = &self.local;
         if request.cluster_id != local.cluster_id {
-            return Err(refused_failure("the request is for another cluster"));
+            return Err(refused_request_error("the request is for another cluster"));
         }
         if request.node != u32::from(local.member.id.0) {
-            return Err(refused_failure(format!("this is node {}", local.member.id)));
+            return Err(refused_request_error(format!(
+                "this is node {}",
+                local.member.id
+            )));
         }
         local.check_protocol(request.protocol)?;
         let member = self.member(NodeId(u8::try_from(request.source).unwrap_or_default()))?;
         let quiet_mode = &local.quiet_mode;
         quiet_mode.set_allowed_by(member.id, request.allows_quiet);
-        if are_both_nodes(local, member.id) {
+        if is_neither_a_witness(local, member.id) {
             let message = StatusMessage {
                 sequence: request.notice_number,
                 content: request.notice.clone(),
@@ -269,7 +278,11 @@ impl Server {
 
     /// A partial hello reply with the fields that a joining member needs: snapshot progress, member list, oldest
     /// protocol and lost data.
-    fn join_related_fields(&self, requester: &Member, is_initialized: bool) -> HelloReply {
+    fn hello_reply_for_joining_member(
+        &self,
+        requester: &Member,
+        is_initialized: bool,
+    ) -> HelloReply {
         let snapshot = self.local.snapshot_buffers.progress(GroupName::State);
         HelloReply {
             oldest_protocol: types::ClusterVersion::OLDEST.0,
@@ -280,9 +293,9 @@ impl Server {
     }
 
     /// The fault that keeps this member from participating; empty if there is none.
-    fn fault(&self) -> String {
+    fn fault_description(&self) -> String {
         let of_disk = self.storage_health.get().fault(self.local.clock.now());
-        let or_else = || self.control.witness_conflict_fault(&self.local);
+        let or_else = || self.control.witness_log_conflict_message(&self.local);
         of_disk.or_else(or_else).unwrap_or_default()
     }
 
@@ -303,7 +316,9 @@ impl Server {
         let control = control.and_then(|group| group.voting_incarnation(node));
         let state = self.state.running_instance();
         let state = state.and_then(|group| group.voting_incarnation(node));
-        let published = self.change_hub.with_state(|state| state.last_batch(node));
+        let published = self
+            .change_hub
+            .with_state(|state| state.last_applied_batch(node));
         let published = published.map(|(incarnation, _)| incarnation);
         let newest = [control, state, published].into_iter().flatten().max();
         self.local.record_active_incarnation(node, newest)
@@ -327,13 +342,13 @@ impl Server {
     fn check_header(&self, header: Option<&Header>) -> Result<(GroupName, MemberId), RpcFailure> {
         let header = require_header(header)?;
         if header.cluster_id != self.local.cluster_id {
-            return Err(refused_failure("the request is for another cluster"));
+            return Err(refused_request_error("the request is for another cluster"));
         }
         self.local.check_protocol(header.protocol)?;
-        let group =
-            GroupName::from_wire(header.group).ok_or_else(|| invalid_failure("no such group"))?;
-        let source =
-            MemberId::from_u64(header.source).ok_or_else(|| invalid_failure("no such member"))?;
+        let group = GroupName::from_wire(header.group)
+            .ok_or_else(|| invalid_request_error("no such group"))?;
+        let source = MemberId::from_u64(header.source)
+            .ok_or_else(|| invalid_request_error("no such member"))?;
         if source.node == self.local.member.id {
             let reason = "the sender says that it is this member";
             return Err(RpcFailure::Unauthenticated(reason.to_owned()));
@@ -343,19 +358,19 @@ impl Server {
     }
 
     /// The running instance that `header` addresses. Fails if the generation or the member ID differs.
-    fn addressed_instance<G: Group>(
-        slot: &InstanceSlot<G>,
+    fn raft_instance_for_header<G: Group>(
+        slot: &CurrentRaftInstance<G>,
         header: &Header,
     ) -> Result<RaftInstance<G>, RpcFailure> {
-        let running = slot
-            .running_instance()
-            .ok_or_else(|| refused_failure(format!("the {} group does not run here", G::NAME)))?;
+        let running = slot.running_instance().ok_or_else(|| {
+            refused_request_error(format!("the {} group does not run here", G::NAME))
+        })?;
         if header.generation != running.generation {
             let reason = format!("generation {} runs here", running.generation);
-            return Err(refused_failure(reason));
+            return Err(refused_request_error(reason));
         }
         if header.target != running.id.to_u64() {
-            return Err(refused_failure(
+            return Err(refused_request_error(
                 "the request is for another member or incarnation",
             ));
         }
@@ -375,10 +390,10 @@ async fn await_step_down_reply(
 ) -> Result<StepDownReply, RpcFailure> {
     match tokio::time::timeout(HELLO_INTERVAL, reply_receiver).await {
         Ok(Ok(answer)) => Ok(answer),
-        Ok(Err(_dropped)) => Err(refused_failure(
+        Ok(Err(_dropped)) => Err(refused_request_error(
             "this member cannot decide the yield request",
         )),
-        Err(_late) => Err(refused_failure(
+        Err(_late) => Err(refused_request_error(
             "this member is changing cluster generation",
         )),
     }

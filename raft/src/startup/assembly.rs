@@ -22,7 +22,7 @@ use crate::consensus::quiet::run_quiet_mode;
 use crate::error::StartError;
 use crate::group::probe::ApplyObserver;
 use crate::group::{ControlGroup, MemoryGroup};
-use crate::handle::{Control, StateGroup};
+use crate::handle::{ControlGroupHandle, StateGroup};
 use crate::peers::local::LocalState;
 use crate::plan::{ClusterPlan, MemberKind};
 use crate::protocol::transport::{SharedTransport, Transport};
@@ -30,23 +30,23 @@ use crate::recovery::cluster_generation::{
     ClusterGenerationStatus, ControlStatePublisher, ControlSupervisor, SupervisorInputs,
 };
 use crate::recovery::state_generation::StateGroupSupervisor;
-use crate::replication::changes::ChangeHub;
+use crate::replication::changes::ChangeBroadcaster;
 use crate::replication::pending::PendingChanges;
 use crate::replication::publisher;
 use crate::server::{Server, poll_members};
 use crate::store::{Journal, KvStore, StorageHealth, StoreContent};
 
 /// A channel that delivers the store's content once a disk that was unwritable at startup has recorded this start.
-pub(crate) type DeferredStart = oneshot::Receiver<StoreContent<ControlGroup>>;
+pub(crate) type DeferredStoreReceiver = oneshot::Receiver<StoreContent<ControlGroup>>;
 
 /// The transport, store and shared state from which both groups are assembled.
-pub(crate) struct GroupParts {
+pub(crate) struct GroupDependencies {
     pub(crate) local: Arc<LocalState>,
     pub(crate) transport: SharedTransport,
-    pub(crate) recovered: StoreContent<ControlGroup>,
+    pub(crate) recovered_store: StoreContent<ControlGroup>,
     /// Set if the disk was unwritable at startup. The stored state is then only published, and both Raft groups start
     /// when this channel delivers.
-    pub(crate) deferred_start: Option<DeferredStart>,
+    pub(crate) deferred_start: Option<DeferredStoreReceiver>,
     pub(crate) journal: Journal,
     pub(crate) storage: watch::Receiver<StorageHealth>,
 }
@@ -66,7 +66,7 @@ pub struct SimulatedEnvironment<S> {
     pub started_isolated: bool,
     /// Whether evidence outside the store, such as a quarantined store or a committed member list, shows that the
     /// member once had data.
-    pub had_data: bool,
+    pub had_committed_data: bool,
     /// The member's clock.
     pub clock: Clock,
     /// The member's durable store.
@@ -88,24 +88,25 @@ pub async fn start_simulated<S: KvStore>(
     let mut local = LocalState::new(&plan, incarnation, clock)?;
     local.apply_observer = environment.apply_observer;
     local.store_incarnation = environment.store_incarnation;
-    local.store_is_behind = environment.store_is_behind;
+    local.is_store_outdated = environment.store_is_behind;
     local.started_isolated = environment.started_isolated;
     #[cfg(feature = "mutants")]
     if crate::mutants::is_enabled(crate::mutants::Mutant::RestoredStoreTrusted) {
         local.store_incarnation = None;
-        (local.store_is_behind, local.started_isolated) = (false, false);
+        (local.is_store_outdated, local.started_isolated) = (false, false);
     }
-    let mut recovered = StoreContent::read_or_initialize(&mut store, incarnation)?;
+    let mut recovered_store = StoreContent::read_or_initialize(&mut store, incarnation)?;
     *local.latest_cluster_generation.get_mut() = store.latest_cluster_generation();
-    local.had_data = environment.had_data || recovered.was_ever_used();
-    local.prepare_vote(&mut recovered, &mut store)?;
-    local.store_is_behind |=
-        can_restore_from_peer(&plan) && store_lags_member_list(&plan, &recovered);
+    local.has_held_committed_data =
+        environment.had_committed_data || recovered_store.was_ever_used();
+    local.prepare_vote(&mut recovered_store, &mut store)?;
+    local.is_store_outdated |=
+        can_restore_from_peer(&plan) && store_lags_member_list(&plan, &recovered_store);
     let (journal, storage) = Journal::spawn_on_task(store, clock, subsystem);
-    let parts = GroupParts {
+    let parts = GroupDependencies {
         local: Arc::new(local),
         transport: environment.transport,
-        recovered,
+        recovered_store,
         deferred_start: None,
         journal,
         storage,
@@ -119,12 +120,19 @@ const MAX_QUEUED_FORCE_QUORUM_REQUESTS: usize = 4;
 const MAX_QUEUED_STEP_DOWNS: usize = 4;
 
 /// Starts both groups on the current runtime. The caller must pass incoming RPCs to the returned [`Server`].
-pub(crate) fn assemble_groups(parts: GroupParts, subsystem: &mut Subsystem) -> (Cluster, Server) {
+pub(crate) fn assemble_groups(
+    parts: GroupDependencies,
+    subsystem: &mut Subsystem,
+) -> (Cluster, Server) {
     let (local, peers) = (&parts.local, &parts.transport);
     let control = Proposer::<ControlGroup>::new(local, peers);
     let state = Proposer::<MemoryGroup>::new(local, peers);
     let max_unread = local.limits.max_unread_batches;
-    let hub = Arc::new(ChangeHub::new(local.member.id, max_unread, local.clock));
+    let hub = Arc::new(ChangeBroadcaster::new(
+        local.member.id,
+        max_unread,
+        local.clock,
+    ));
     let (status, generation_status) = watch::channel(ClusterGenerationStatus::default());
     let (step_down_offers, offer_receiver) = mpsc::channel(MAX_QUEUED_STEP_DOWNS);
     let server = Server {
@@ -156,14 +164,14 @@ pub(crate) fn assemble_groups(parts: GroupParts, subsystem: &mut Subsystem) -> (
         step_down_offers: offer_receiver,
         hello_replies,
     };
-    let (recovered, deferred) = (parts.recovered, parts.deferred_start);
+    let (recovered, deferred) = (parts.recovered_store, parts.deferred_start);
     let recorded = start_control_group(supervisor, channels, recovered, deferred, subsystem);
     let (proposals, proposal_receiver) = ProposalQueue::new();
     let proposing = serve_proposals(control.clone(), proposal_receiver, subsystem.shutdown());
     subsystem.spawn("proposals", proposing);
     let groups = (control.clone(), state, hub);
     let state = start_state_group(groups, committed_state.clone(), recorded, subsystem);
-    let control = Control {
+    let control = ControlGroupHandle {
         local: control.local,
         peers: control.peers,
         slot: control.slot,
@@ -177,7 +185,11 @@ pub(crate) fn assemble_groups(parts: GroupParts, subsystem: &mut Subsystem) -> (
 }
 
 /// Starts the tasks that control each group's idle timers and report status changes, and returns the `Cluster` handle.
-fn start_monitors(control: Control, state: StateGroup, subsystem: &mut Subsystem) -> Cluster {
+fn start_monitors(
+    control: ControlGroupHandle,
+    state: StateGroup,
+    subsystem: &mut Subsystem,
+) -> Cluster {
     let cluster = Cluster {
         control,
         state,
@@ -199,7 +211,7 @@ fn start_control_group(
     supervisor: ControlSupervisor,
     channels: SupervisorInputs,
     recovered: StoreContent<ControlGroup>,
-    deferred: Option<DeferredStart>,
+    deferred: Option<DeferredStoreReceiver>,
     subsystem: &mut Subsystem,
 ) -> oneshot::Receiver<()> {
     let (sender, recorded) = oneshot::channel();
@@ -218,11 +230,11 @@ fn start_control_group(
 }
 
 /// Creates the control state publisher, starting from the committed state in the store.
-fn new_state_publisher(parts: &GroupParts) -> ControlStatePublisher {
-    let known = parts.recovered.committed_state();
-    let version = parts.recovered.membership_version();
+fn new_state_publisher(parts: &GroupDependencies) -> ControlStatePublisher {
+    let known = parts.recovered_store.committed_state();
+    let version = parts.recovered_store.membership_version();
     parts.local.set_cluster_version(known.cluster_version());
-    parts.local.roster.update(known.members(), version);
+    parts.local.member_list.update(known.members(), version);
     ControlStatePublisher {
         states: Arc::new(watch::Sender::new(known)),
         local: Arc::clone(&parts.local),
@@ -249,10 +261,10 @@ fn spawn_until_shutdown(
 
 /// Starts the state group's supervisor, and the task that publishes this node's changes.
 fn start_state_group(
-    (control, state, change_hub): (
+    (control, state, change_broadcaster): (
         Proposer<ControlGroup>,
         Proposer<MemoryGroup>,
-        Arc<ChangeHub>,
+        Arc<ChangeBroadcaster>,
     ),
     committed: watch::Receiver<ControlState>,
     recorded: oneshot::Receiver<()>,
@@ -264,8 +276,8 @@ fn start_state_group(
         control,
         state: state.clone(),
         committed,
-        stall_recoveries: 0,
-        change_hub: Arc::clone(&change_hub),
+        restarts_for_stalled_join: 0,
+        change_hub: Arc::clone(&change_broadcaster),
         pending_changes: Arc::clone(&pending),
     };
     let supervising = async move {
@@ -278,14 +290,14 @@ fn start_state_group(
     let publisher = publisher::BatchPublisher {
         proposer: state.clone(),
         pending: Arc::clone(&pending),
-        change_hub: Arc::clone(&change_hub),
+        change_hub: Arc::clone(&change_broadcaster),
     };
     spawn_until_shutdown(subsystem, "publisher", publisher.run());
     StateGroup {
         local,
         slot: Arc::clone(&state.slot),
         proposer: state,
-        change_hub,
+        change_broadcaster,
         pending,
     }
 }

@@ -18,14 +18,15 @@ use tokio::sync::{mpsc, oneshot};
 use types::Name;
 
 use super::assembly::{
-    DeferredStart, GroupParts, assemble_groups, can_restore_from_peer, store_lags_member_list,
+    DeferredStoreReceiver, GroupDependencies, assemble_groups, can_restore_from_peer,
+    store_lags_member_list,
 };
 use crate::cluster::Cluster;
-use crate::consensus::slot::InstanceSlot;
+use crate::consensus::slot::CurrentRaftInstance;
 use crate::error::StartError;
 use crate::group::{ControlGroup, Group, GroupName};
 use crate::membership::admin::Membership;
-use crate::membership::join::issuer::Issuer;
+use crate::membership::join::issuer::CertificateIssuer;
 use crate::membership::maintenance::MembershipTask;
 use crate::membership::signer::Signer;
 use crate::network::grpc::{GrpcTransport, TlsContext};
@@ -83,13 +84,13 @@ pub async fn start_raft_groups(
     let store_path = control_store_path(&plan);
     local.store_incarnation = quarantine_if_outdated(
         &store_path,
-        incarnations.newest_earlier,
+        incarnations.latest_previous,
         incarnations.last_active,
         trust_store,
     )?;
-    local.store_is_behind = can_restore_from_peer(&plan)
+    local.is_store_outdated = can_restore_from_peer(&plan)
         && local.store_incarnation.is_some()
-        && local.store_incarnation < incarnations.newest_earlier;
+        && local.store_incarnation < incarnations.latest_previous;
     local.started_isolated = incarnations.is_isolated;
     local.suspected_rollback =
         suspected_rollback(&plan, &local).map_err(|source| data_dir_error(&plan, source))?;
@@ -97,10 +98,13 @@ pub async fn start_raft_groups(
     let (opened, recovered) = storage.load(&local)?;
     let is_marked = is_marked_outdated(&store_path, recovered.owner);
     let is_marked = is_marked.map_err(|source| data_dir_error(&plan, source))?;
-    local.store_is_behind |=
+    local.is_store_outdated |=
         can_restore_from_peer(&plan) && (is_marked || store_lags_member_list(&plan, &recovered));
-    local.had_data = had_data(&plan, &recovered);
-    if local.had_data && recovered.is_blank() && incarnations.newest_earlier.is_some() {
+    local.has_held_committed_data = has_ever_held_committed_data(&plan, &recovered);
+    if local.has_held_committed_data
+        && recovered.is_blank()
+        && incarnations.latest_previous.is_some()
+    {
         tracing::warn!(
             store = %control_store_path(&plan).display(),
             "the store has lost its data; restoring it from the other members"
@@ -202,7 +206,10 @@ pub fn damaged_stores(data_dir: &Path) -> Vec<PathBuf> {
 
 /// Whether this member has ever held committed data: in its store, in quarantine or in a store that was moved away. A
 /// committed member list in `node.toml` also counts.
-fn had_data(plan: &ClusterPlan, recovered: &StoreContent<ControlGroup>) -> bool {
+fn has_ever_held_committed_data(
+    plan: &ClusterPlan,
+    recovered: &StoreContent<ControlGroup>,
+) -> bool {
     recovered.was_ever_used()
         || plan.membership_version.is_committed()
         || has_quarantined_store(&control_store_path(plan))
@@ -216,7 +223,7 @@ struct PreparedStart {
     store_path: PathBuf,
     store: ReopeningStore,
     recovered: StoreContent<ControlGroup>,
-    deferred: Option<DeferredStart>,
+    deferred: Option<DeferredStoreReceiver>,
 }
 
 async fn run_raft_thread(
@@ -259,7 +266,7 @@ async fn run_raft_thread(
     inner.stop(SHUTDOWN_TIMEOUT).await;
 }
 
-async fn shut_down_group<G: Group>(slot: &InstanceSlot<G>) {
+async fn shut_down_group<G: Group>(slot: &CurrentRaftInstance<G>) {
     let running = slot.running_instance();
     slot.stop("this member is shutting down".to_owned());
     let Some(running) = running else { return };
@@ -282,10 +289,10 @@ fn start_tasks(prepared: PreparedStart, inner: &mut Subsystem) -> Result<Cluster
     let listeners = to_tokio_listeners(prepared.listeners)?;
     let journal = Journal::spawn_on_thread(prepared.store, local.clock, inner);
     let (journal, storage) = journal.map_err(StartError::ThreadSpawn)?;
-    let parts = GroupParts {
+    let parts = GroupDependencies {
         local,
         transport,
-        recovered: prepared.recovered,
+        recovered_store: prepared.recovered,
         deferred_start: prepared.deferred,
         journal,
         storage,
@@ -323,7 +330,7 @@ fn start_membership_task(
         );
         None
     });
-    let issuer = signer.map(|signer| Arc::new(Issuer::new(control.clone(), signer)));
+    let issuer = signer.map(|signer| Arc::new(CertificateIssuer::new(control.clone(), signer)));
     let (renewal_requests, requests) = mpsc::channel(MAX_QUEUED_RENEWALS);
     let task = MembershipTask {
         control: control.clone(),

@@ -36,7 +36,7 @@ fn panic_message(panic: &(dyn Any + Send)) -> &str {
 }
 
 /// The error for an operation on an engine that was closed for a rebuild.
-pub(super) fn engine_closed() -> EngineError {
+pub(super) fn engine_closed_error() -> EngineError {
     EngineError::Io(io::Error::other("it was closed for a rebuild"))
 }
 

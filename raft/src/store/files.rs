@@ -29,7 +29,7 @@ pub(super) fn sync_directory(path: &Path) -> io::Result<()> {
 }
 
 /// Syncs every file in `directory`, and then the directory itself.
-pub(super) fn sync_all_in(directory: &Path) -> io::Result<()> {
+pub(super) fn sync_directory_and_files(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         if entry.file_type()?.is_file() {

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use types::{DurationHistogram, Instant};
 
-use super::keyspace::Headroom;
+use super::keyspace::DiskSpace;
 
 /// The health of the control group's store. The storage loop updates it every few seconds, or every second while the
 /// disk is full.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct StorageHealth {
     /// The free and required disk space; `None` if it cannot be determined.
-    pub headroom: Option<Headroom>,
+    pub disk_space: Option<DiskSpace>,
     /// The write that is blocked by a full or unwritable disk, if any.
     pub blocked_write: Option<BlockedWrite>,
     /// The start time of the write in progress, if any.
@@ -38,7 +38,7 @@ impl StorageHealth {
         if self.writing_since.is_some_and(is_hung) {
             return Some("the disk of the control group's store does not answer".to_owned());
         }
-        let headroom = self.headroom?;
+        let headroom = self.disk_space?;
         let (free, needed) = (headroom.free_bytes, headroom.bytes_needed_for(bytes));
         if free >= needed {
             return None;

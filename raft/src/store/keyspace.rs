@@ -91,7 +91,7 @@ impl StoreChange {
 
 /// The free, total and required space of the store's file system.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Headroom {
+pub struct DiskSpace {
     /// The free space in bytes.
     pub free_bytes: u64,
     /// The size of the file system in bytes.
@@ -100,7 +100,7 @@ pub struct Headroom {
     pub min_free_bytes: u64,
 }
 
-impl Headroom {
+impl DiskSpace {
     /// The free space needed for a write of `bytes` bytes, including the overhead of keys, checksums and rewritten
     /// pages.
     pub(crate) const fn bytes_needed_for(&self, bytes: u64) -> u64 {
@@ -147,8 +147,8 @@ pub trait KvStore: Send + 'static {
     /// Builds the error that reports this store's content as damaged.
     fn damaged_error(&self, reason: String) -> StoreError;
     /// The free and required disk space. The default, for a store without a disk, is unlimited.
-    fn headroom(&self) -> Result<Headroom, StoreError> {
-        Ok(Headroom {
+    fn headroom(&self) -> Result<DiskSpace, StoreError> {
+        Ok(DiskSpace {
             free_bytes: u64::MAX,
             total_bytes: u64::MAX,
             min_free_bytes: 0,
@@ -169,7 +169,7 @@ mod tests {
     fn free_percent_rounds_down_and_handles_a_zero_size_disk() {
         let percent = |free_bytes, total_bytes| {
             let min_free_bytes = 0;
-            Headroom {
+            DiskSpace {
                 free_bytes,
                 total_bytes,
                 min_free_bytes,

@@ -12,19 +12,19 @@ use super::keyspace::{StoreChange, StoreKey};
 use crate::error::UnsupportedFormat;
 
 /// The key of the head record, which holds the store's write count and total checksum. No other key starts with `#`.
-const HEAD_KEY: &[u8] = b"#head";
+const SUMMARY_KEY: &[u8] = b"#head";
 /// The format version of the store's checksummed records.
 const FORMAT_VERSION: u8 = 2;
 const CHECKSUM_BYTES: usize = 8;
 
 /// The store's summary record: the number of writes and the sum of all records' checksums.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(super) struct HeadRecord {
+pub(super) struct SummaryRecord {
     pub(super) write_count: u64,
     pub(super) checksum_sum: Checksum,
 }
 
-impl HeadRecord {
+impl SummaryRecord {
     pub(super) const ENCODED_LEN: usize = 16;
 
     pub(super) fn to_bytes(self) -> [u8; Self::ENCODED_LEN] {
@@ -53,14 +53,14 @@ struct RecordInfo {
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct ChecksumLedger {
     records: BTreeMap<Vec<u8>, RecordInfo>,
-    head: HeadRecord,
+    summary: SummaryRecord,
     total_bytes: u64,
 }
 
 impl ChecksumLedger {
     /// The initial content of a new store: only the head record.
     pub(super) fn initial_records(&self) -> Vec<RawChange> {
-        vec![self.head_record()]
+        vec![self.summary_record()]
     }
 
     /// Verifies all `records` against their checksums and the head record, and builds the ledger. The error describes
@@ -71,30 +71,30 @@ impl ChecksumLedger {
         for (key, checksummed) in records {
             let (value, sum) = verify_record(key, checksummed)
                 .ok_or_else(|| format!("{} does not match its checksum", describe_key(key)))?;
-            if key == HEAD_KEY {
-                head = Some(read_head(value)?);
+            if key == SUMMARY_KEY {
+                head = Some(read_summary_record(value)?);
             } else {
                 ledger.insert(key.clone(), sum, value.len());
             }
         }
         let head = head.ok_or("its head record is missing")?;
-        if head.checksum_sum != ledger.head.checksum_sum {
+        if head.checksum_sum != ledger.summary.checksum_sum {
             return Err("records are missing or stale".to_owned());
         }
-        ledger.head = head;
+        ledger.summary = head;
         Ok(ledger)
     }
 
     /// Updates the ledger with `changes`, and returns the checksummed records to write, including the new head.
     pub(super) fn apply_changes(&mut self, changes: &[StoreChange]) -> Vec<RawChange> {
         let mut raw: Vec<_> = changes.iter().map(|it| self.apply_change(it)).collect();
-        self.head.write_count += 1;
-        raw.push(self.head_record());
+        self.summary.write_count += 1;
+        raw.push(self.summary_record());
         raw
     }
 
-    pub(super) const fn head(&self) -> HeadRecord {
-        self.head
+    pub(super) const fn summary(&self) -> SummaryRecord {
+        self.summary
     }
 
     /// The total size of all keys and values in bytes.
@@ -124,32 +124,32 @@ impl ChecksumLedger {
     fn insert(&mut self, key: Vec<u8>, checksum: Checksum, length: usize) {
         self.remove(&key);
         let bytes = u64::try_from(key.len() + length).unwrap_or(u64::MAX);
-        self.head.checksum_sum += checksum;
+        self.summary.checksum_sum += checksum;
         self.total_bytes = self.total_bytes.saturating_add(bytes);
         self.records.insert(key, RecordInfo { checksum, bytes });
     }
 
     fn remove(&mut self, key: &[u8]) {
         if let Some(record) = self.records.remove(key) {
-            self.head.checksum_sum -= record.checksum;
+            self.summary.checksum_sum -= record.checksum;
             self.total_bytes = self.total_bytes.saturating_sub(record.bytes);
         }
     }
 
-    fn head_record(&self) -> RawChange {
+    fn summary_record(&self) -> RawChange {
         let mut value = vec![FORMAT_VERSION];
-        value.extend_from_slice(&self.head.to_bytes());
+        value.extend_from_slice(&self.summary.to_bytes());
         RawChange {
-            key: HEAD_KEY.to_vec(),
-            value: Some(append_checksum(HEAD_KEY, &value).0),
+            key: SUMMARY_KEY.to_vec(),
+            value: Some(append_checksum(SUMMARY_KEY, &value).0),
         }
     }
 }
 
 /// The format version of the store's head record, if that record is intact and this build does not support the version.
 pub(super) fn unsupported_format(records: &[KeyValuePair]) -> Option<UnsupportedFormat> {
-    let (_, checksummed) = records.iter().find(|(key, _)| key == HEAD_KEY)?;
-    let found = *verify_record(HEAD_KEY, checksummed)?.0.first()?;
+    let (_, checksummed) = records.iter().find(|(key, _)| key == SUMMARY_KEY)?;
+    let found = *verify_record(SUMMARY_KEY, checksummed)?.0.first()?;
     (found != FORMAT_VERSION).then_some(UnsupportedFormat {
         format: "ledger",
         found: found.into(),
@@ -169,11 +169,11 @@ fn append_checksum(key: &[u8], value: &[u8]) -> (Vec<u8>, Checksum) {
     ([value, sum.0.to_be_bytes().as_slice()].concat(), sum)
 }
 
-fn read_head(value: &[u8]) -> Result<HeadRecord, String> {
+fn read_summary_record(value: &[u8]) -> Result<SummaryRecord, String> {
     match value.split_first() {
         Some((&FORMAT_VERSION, head)) => head
             .try_into()
-            .map(HeadRecord::from_bytes)
+            .map(SummaryRecord::from_bytes)
             .map_err(|_| "its head record has the wrong length".to_owned()),
         Some((format, _)) => Err(format!(
             "it has format {format}, this version knows format {FORMAT_VERSION}"
@@ -231,7 +231,7 @@ mod tests {
             Ok(ledger.clone())
         );
         assert_eq!(
-            (ledger.head().write_count, ledger.total_bytes()),
+            (ledger.summary().write_count, ledger.total_bytes()),
             (2, 9 + 20)
         );
     }
@@ -277,7 +277,7 @@ mod tests {
     #[test]
     fn store_without_a_head_record_or_with_an_unknown_format_is_refused() {
         let (_, mut records) = ledger_after_writes(&[&[put_entry(1, 1)]]);
-        records[0].1 = append_checksum(HEAD_KEY, &[9; 17]).0;
+        records[0].1 = append_checksum(SUMMARY_KEY, &[9; 17]).0;
         let reason = ChecksumLedger::verify_and_load(&records).unwrap_err();
         assert_eq!(reason, "it has format 9, this version knows format 2");
         assert_eq!(unsupported_format(&records).unwrap().format, "ledger");

@@ -33,7 +33,7 @@ pub(crate) use super::layout::encode_snapshot;
 pub(crate) use recovered::StoreContent;
 use recovered::read_record;
 pub use transition::quarantined_configurations;
-pub(crate) use transition::{QuarantinedGeneration, StoppedInstanceData, quarantine_change};
+pub(crate) use transition::{QuarantinedGeneration, StoppedInstanceData, quarantine_record_change};
 use unreplicated::UnreplicatedCommits;
 
 /// The size limit of the entries in one append request: a quarter of the transport's message limit, leaving capacity
@@ -80,7 +80,7 @@ pub(super) fn snapshot_last_log_id<G: Group>(
 /// The error for an attempt to truncate committed entries, the last safeguard against losing them.
 #[derive(Debug, thiserror::Error)]
 #[error("refusing to truncate the log from index {from}: entries up to {committed} are committed")]
-struct TruncatesCommitted {
+struct CommittedTruncationError {
     from: u64,
     committed: u64,
 }
@@ -262,7 +262,10 @@ impl<G: Group> RaftLogStorage<TypeConfig<G>> for LogStore<G> {
             if let Some(committed) = log.committed.map(|id| id.index())
                 && committed >= from
             {
-                return Err(io::Error::other(TruncatesCommitted { from, committed }));
+                return Err(io::Error::other(CommittedTruncationError {
+                    from,
+                    committed,
+                }));
             }
             log.entries.split_off(&from)
         };

@@ -15,7 +15,7 @@ use super::keyspace::{StoreChange, StoreKey};
 use super::log::{StoredSnapshot, encode_snapshot, snapshot_last_log_id};
 use crate::group::probe::{AppliedContent, GroupObserver};
 use crate::group::{
-    Group, LogId, Membership, SnapshotMeta, SnapshotOf, StoredMembership, TypeConfig,
+    Group, GroupSnapshot, LogId, Membership, SnapshotMeta, StoredMembership, TypeConfig,
 };
 
 /// Receives every change of a Raft state machine, in order, on the Raft thread. Implementations must not block.
@@ -69,7 +69,7 @@ pub(crate) struct StateMachine<G: Group> {
     last_applied: Option<LogId<G>>,
     membership: StoredMembership<G>,
     snapshot: Arc<CurrentSnapshot<G>>,
-    /// A receiver that is only held: dropping it with the state machine closes the sender returned by `drop_signal`.
+    /// A receiver that is only held: dropping it with the state machine closes the sender returned by `sender_closed_on_drop`.
     drop_guard: Option<watch::Receiver<()>>,
 }
 
@@ -116,20 +116,20 @@ impl<G: Group> StateMachine<G> {
 
     /// Returns a sender that closes once the state machine and its snapshot builders are dropped. They write nothing
     /// after that.
-    pub(crate) fn drop_signal(&mut self) -> watch::Sender<()> {
+    pub(crate) fn sender_closed_on_drop(&mut self) -> watch::Sender<()> {
         let (sender, receiver) = watch::channel(());
         self.drop_guard = Some(receiver);
         sender
     }
 
     /// Attaches the simulator's observer `probe`, and reports the current state to it as a snapshot.
-    pub(crate) fn with_probe(mut self, probe: Option<GroupObserver>) -> Self {
+    pub(crate) fn with_observer(mut self, probe: Option<GroupObserver>) -> Self {
         self.probe = probe;
-        self.report_snapshot_to_probe();
+        self.report_snapshot_to_observer();
         self
     }
 
-    fn report_snapshot_to_probe(&self) {
+    fn report_snapshot_to_observer(&self) {
         if let (Some(probe), Some(last)) = (&self.probe, &self.last_applied) {
             let current = self.applied.current.lock();
             probe.report_applied::<G>(last, AppliedContent::Snapshot, &current.state);
@@ -228,11 +228,11 @@ impl<G: Group> RaftStateMachine<TypeConfig<G>> for StateMachine<G> {
             self.observer
                 .on_state_replaced(current.index, &current.state);
         }
-        self.report_snapshot_to_probe();
+        self.report_snapshot_to_observer();
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<G>>, io::Error> {
+    async fn get_current_snapshot(&mut self) -> Result<Option<GroupSnapshot<G>>, io::Error> {
         if self.journal.discards_writes() {
             // For an in-memory group the live state is newer than any stored snapshot, and a stored one would duplicate
             // everything that changes later.
@@ -270,7 +270,7 @@ pub(crate) struct SnapshotBuilder<G: Group> {
 impl<G: Group> RaftSnapshotBuilder<TypeConfig<G>> for SnapshotBuilder<G> {
     type SnapshotData = G::State;
 
-    async fn build_snapshot(&mut self) -> Result<SnapshotOf<G>, io::Error> {
+    async fn build_snapshot(&mut self) -> Result<GroupSnapshot<G>, io::Error> {
         self.snapshot
             .store_if_newer(&self.journal, &self.meta, &self.state)
             .await?;

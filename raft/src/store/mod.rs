@@ -46,16 +46,16 @@ pub(crate) use incarnation::{
     is_marked_outdated, last_incarnation, mark_outdated, next_incarnation, record_incarnation,
 };
 pub(crate) use journal::Journal;
-pub use keyspace::{Headroom, KvStore, StoreChange, StoreKey};
+pub use keyspace::{DiskSpace, KvStore, StoreChange, StoreKey};
 pub use log::quarantined_configurations;
 pub(crate) use log::{
-    LogStore, QuarantinedGeneration, StoppedInstanceData, StoreContent, quarantine_change,
+    LogStore, QuarantinedGeneration, StoppedInstanceData, StoreContent, quarantine_record_change,
 };
 pub(crate) use machine::{AppliedState, RaftHandle, SharedSnapshot, StateMachine, StateObserver};
 #[cfg(test)]
 pub(crate) use memory::MemoryStore;
 pub(crate) use on_disk::DiskStore;
-pub(crate) use read_only::read_copy;
+pub(crate) use read_only::read_store_without_writing;
 pub(crate) use recovery::{
     has_quarantined_store, open_or_replace, quarantine_if_outdated, quarantined_damaged_stores,
 };

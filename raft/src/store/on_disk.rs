@@ -12,14 +12,16 @@ use std::path::{Path, PathBuf};
 use raft_state::ClusterGeneration;
 use types::ClusterVersion;
 
-use super::classify_error::{call_engine, damaged_error, engine_closed, io_error, is_disk_fault};
+use super::classify_error::{
+    call_engine, damaged_error, engine_closed_error, io_error, is_disk_fault,
+};
 use super::codec::decode;
 use super::directory::StoreLock;
 use super::engine::{Engine, EngineError, RawChange};
 use super::incarnation::{last_incarnation, record_incarnation};
-use super::keyspace::{Headroom, KvStore, StoreChange, StoreKey};
+use super::keyspace::{DiskSpace, KvStore, StoreChange, StoreKey};
 use super::latest_cluster_generation::GenerationMarker;
-use super::ledger::{ChecksumLedger, HeadRecord};
+use super::ledger::{ChecksumLedger, SummaryRecord};
 use super::reserve::{MIN_FREE_AT_START_BYTES, MIN_FREE_TO_OPEN_BYTES};
 use super::watermark::Watermark;
 use super::{directory, files, ledger, version};
@@ -120,8 +122,8 @@ impl DiskStore {
     }
 
     /// The number of writes so far, and the checksum of the content.
-    pub(super) const fn head(&self) -> HeadRecord {
-        self.ledger.head()
+    pub(super) const fn summary_record(&self) -> SummaryRecord {
+        self.ledger.summary()
     }
 
     /// Copies the live records into a new sibling directory, which then replaces the store's directory.
@@ -142,7 +144,7 @@ impl DiskStore {
             let _left = files::remove_directory(&directory::staging_path(&self.path));
             return Err(error);
         }
-        self.copy_markers()?;
+        self.copy_marker_files()?;
         // An engine caches its directory path, so close it before the directory is renamed.
         self.engine = None;
         let moved = directory::install_staged(&self.path)
@@ -159,7 +161,7 @@ impl DiskStore {
     }
 
     /// Copies the incarnation and cluster version files to the staging directory of the rebuilt store.
-    fn copy_markers(&self) -> Result<(), StoreError> {
+    fn copy_marker_files(&self) -> Result<(), StoreError> {
         let staging = directory::staging_path(&self.path);
         last_incarnation(&self.path)
             .and_then(|last| last.map_or(Ok(()), |last| record_incarnation(&staging, last)))
@@ -169,7 +171,7 @@ impl DiskStore {
 
     /// Fails with `NoSpace` if writing `bytes` would leave less than `reserve` bytes free on the disk.
     fn check_space(&self, bytes: u64, reserve: u64) -> Result<(), StoreError> {
-        let room = Headroom {
+        let room = DiskSpace {
             min_free_bytes: reserve,
             ..self.headroom()?
         };
@@ -223,7 +225,7 @@ impl DiskStore {
         call: impl FnOnce(&dyn Engine) -> Result<T, EngineError>,
     ) -> Result<T, StoreError> {
         let engine = self.engine.as_deref();
-        call_engine(&self.path, || call(engine.ok_or_else(engine_closed)?))
+        call_engine(&self.path, || call(engine.ok_or_else(engine_closed_error)?))
     }
 
     fn with_engine_mut(
@@ -231,7 +233,7 @@ impl DiskStore {
         call: impl FnOnce(&mut dyn Engine) -> Result<(), EngineError>,
     ) -> Result<(), StoreError> {
         let engine = self.engine.as_deref_mut();
-        call_engine(&self.path, || call(engine.ok_or_else(engine_closed)?))
+        call_engine(&self.path, || call(engine.ok_or_else(engine_closed_error)?))
             .map_err(|error| self.record_failure(error))
     }
 }
@@ -248,7 +250,7 @@ impl KvStore for DiskStore {
     fn sync(&mut self) -> Result<(), StoreError> {
         self.check_usable()?;
         self.with_engine_mut(|engine| engine.sync())?;
-        let mut confirmed = self.watermark.confirm(self.ledger.head());
+        let mut confirmed = self.watermark.record_durable_writes(self.ledger.summary());
         // Sync the watermark too: a lost vote could be granted twice, and elections are rare.
         if std::mem::take(&mut self.has_unsynced_vote) && confirmed.is_ok() {
             confirmed = self.watermark.sync_and_switch_slot();
@@ -296,8 +298,8 @@ impl KvStore for DiskStore {
         damaged_error(&self.path, reason)
     }
 
-    fn headroom(&self) -> Result<Headroom, StoreError> {
-        measure_headroom(&self.path, self.reserve_bytes)
+    fn headroom(&self) -> Result<DiskSpace, StoreError> {
+        measure_disk_space(&self.path, self.reserve_bytes)
     }
 
     fn rebuild_if_wasteful(&mut self) -> Result<bool, StoreError> {
@@ -321,10 +323,13 @@ impl KvStore for DiskStore {
 }
 
 /// Measures the file system of `path`, on which `min_free_bytes` must stay free.
-pub(super) fn measure_headroom(path: &Path, min_free_bytes: u64) -> Result<Headroom, StoreError> {
+pub(super) fn measure_disk_space(
+    path: &Path,
+    min_free_bytes: u64,
+) -> Result<DiskSpace, StoreError> {
     let (free_bytes, total_bytes) =
         files::free_and_total_bytes(path).map_err(|error| io_error(path, error))?;
-    Ok(Headroom {
+    Ok(DiskSpace {
         free_bytes,
         total_bytes,
         min_free_bytes,
@@ -360,7 +365,7 @@ fn open_and_verify(path: &Path, kind: StoreKind) -> Result<VerifiedStore, StoreE
         return Err(StoreError::NewerFormat(unsupported));
     }
     let ledger = ChecksumLedger::verify_and_load(&records).map_err(to_damaged)?;
-    watermark.check(ledger.head()).map_err(to_damaged)?;
+    watermark.check(ledger.summary()).map_err(to_damaged)?;
     let value = |key: StoreKey| {
         let key = key.to_bytes();
         let checksummed = records.iter().find(|(found, _)| **found == *key);
@@ -399,6 +404,6 @@ fn build_staged_store(
         let reason = "the rebuilt store differs from the original";
         return Err(damaged_error(&staging, reason.to_owned()));
     }
-    Watermark::create(&staging, ledger.head()).map_err(io)?;
+    Watermark::create(&staging, ledger.summary()).map_err(io)?;
     files::sync_directory(&staging).map_err(io)
 }

@@ -16,7 +16,7 @@ use crate::group::ControlGroup;
 use crate::plan::StoreKind;
 
 /// Returns the content of the store in `path`, and changes nothing on its disk.
-pub(crate) fn read_copy(
+pub(crate) fn read_store_without_writing(
     path: &Path,
     kind: StoreKind,
 ) -> Result<StoreContent<ControlGroup>, StoreError> {

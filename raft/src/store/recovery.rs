@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn start_without_reachable_peers_does_not_hide_a_restored_store() {
+    fn store_restored_from_backup_is_detected_after_a_start_without_peers() {
         for (last_seen_by_peers, stays) in [
             (None, true),
             (Some(9), false),

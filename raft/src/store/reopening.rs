@@ -17,9 +17,9 @@ use raft_state::ClusterGeneration;
 
 use super::classify_error::{damaged_error, io_error, unwritable_error};
 use super::directory;
-use super::keyspace::{Headroom, KvStore, StoreChange, StoreKey};
-use super::ledger::HeadRecord;
-use super::on_disk::{DiskStore, MIN_FREE_BYTES, measure_headroom};
+use super::keyspace::{DiskSpace, KvStore, StoreChange, StoreKey};
+use super::ledger::SummaryRecord;
+use super::on_disk::{DiskStore, MIN_FREE_BYTES, measure_disk_space};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
 
@@ -41,7 +41,7 @@ pub(crate) struct ReopeningStore {
     kind: StoreKind,
     state: OpenState,
     /// The write count and checksum at the last successful sync.
-    synced_head: HeadRecord,
+    synced_head: SummaryRecord,
     /// The batches accepted since the last successful sync, kept to be written again after a reopen. Each counts as one
     /// write.
     unsynced_batches: Vec<Vec<StoreChange>>,
@@ -53,7 +53,7 @@ impl ReopeningStore {
         Self {
             path,
             kind,
-            synced_head: store.head(),
+            synced_head: store.summary_record(),
             state: OpenState::Open(Box::new(store)),
             unsynced_batches: Vec::new(),
         }
@@ -69,7 +69,7 @@ impl ReopeningStore {
             path,
             kind,
             state: OpenState::Deferred(Box::new(open)),
-            synced_head: HeadRecord::default(),
+            synced_head: SummaryRecord::default(),
             unsynced_batches: Vec::new(),
         }
     }
@@ -85,7 +85,7 @@ impl ReopeningStore {
             ),
         };
         if let Some(store) = opened {
-            self.mark_synced(store.head());
+            self.mark_synced(store.summary_record());
             self.state = OpenState::Open(Box::new(store));
         }
         match &mut self.state {
@@ -111,7 +111,7 @@ impl ReopeningStore {
         }
         directory::check_disk_writable(&self.path)?;
         let mut store = DiskStore::open(&self.path, self.kind)?;
-        let head = store.head();
+        let head = store.summary_record();
         let kept = head.write_count.checked_sub(self.synced_head.write_count);
         let missing = kept
             .filter(|kept| *kept > 0 || head == self.synced_head)
@@ -148,7 +148,7 @@ impl ReopeningStore {
         error
     }
 
-    fn mark_synced(&mut self, head: HeadRecord) {
+    fn mark_synced(&mut self, head: SummaryRecord) {
         self.synced_head = head;
         self.unsynced_batches.clear();
     }
@@ -179,7 +179,7 @@ impl KvStore for ReopeningStore {
 
     fn sync(&mut self) -> Result<(), StoreError> {
         let store = self.open_for_writing()?;
-        let head = store.head();
+        let head = store.summary_record();
         store.sync().map_err(|error| self.close(&error))?;
         self.mark_synced(head);
         Ok(())
@@ -207,8 +207,8 @@ impl KvStore for ReopeningStore {
         damaged_error(&self.path, reason)
     }
 
-    fn headroom(&self) -> Result<Headroom, StoreError> {
-        measure_headroom(&self.path, MIN_FREE_BYTES)
+    fn headroom(&self) -> Result<DiskSpace, StoreError> {
+        measure_disk_space(&self.path, MIN_FREE_BYTES)
     }
 
     fn rebuild_if_wasteful(&mut self) -> Result<bool, StoreError> {

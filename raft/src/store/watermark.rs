@@ -35,27 +35,27 @@ use raft_state::Checksum;
 
 use super::engine::EngineError;
 use super::files;
-use super::ledger::HeadRecord;
+use super::ledger::SummaryRecord;
 
 const WATERMARK_FILE: &str = "watermark";
 /// The distance between the two slots of the watermark file, so that they lie in different disk blocks.
 const BLOCK_BYTES: u64 = 4096;
 const CHECKSUM_BYTES: usize = 8;
-const SLOT_BYTES: usize = HeadRecord::ENCODED_LEN + CHECKSUM_BYTES;
+const SLOT_BYTES: usize = SummaryRecord::ENCODED_LEN + CHECKSUM_BYTES;
 
 /// The open watermark file, which records how many writes were acknowledged as durable.
 #[derive(Debug)]
 pub(super) struct Watermark {
     file: File,
     path: PathBuf,
-    confirmed_head: HeadRecord,
+    confirmed_head: SummaryRecord,
     /// Which of the watermark file's two slots the next update is written to: 0 or 1.
     next_slot: u64,
 }
 
 impl Watermark {
     /// Creates the watermark file, with `head` in both slots, in a store directory that is being built.
-    pub(super) fn create(directory: &Path, head: HeadRecord) -> io::Result<()> {
+    pub(super) fn create(directory: &Path, head: SummaryRecord) -> io::Result<()> {
         let path = directory.join(WATERMARK_FILE);
         let file = File::create(&path)?;
         for slot in [0, 1] {
@@ -110,7 +110,7 @@ impl Watermark {
     }
 
     /// Records that all writes up to `head` are durable. The file itself is not synced.
-    pub(super) fn confirm(&mut self, head: HeadRecord) -> io::Result<()> {
+    pub(super) fn record_durable_writes(&mut self, head: SummaryRecord) -> io::Result<()> {
         if head != self.confirmed_head {
             write_slot(&self.file, self.next_slot, head)?;
             self.confirmed_head = head;
@@ -128,7 +128,7 @@ impl Watermark {
     }
 
     /// Checks that a store with this `head` contains every acknowledged write. The error describes the mismatch.
-    pub(super) fn check(&self, head: HeadRecord) -> Result<(), String> {
+    pub(super) fn check(&self, head: SummaryRecord) -> Result<(), String> {
         if head.write_count < self.confirmed_head.write_count {
             return Err(format!(
                 "it contains {} of {} confirmed writes",
@@ -144,7 +144,7 @@ impl Watermark {
     }
 }
 
-fn write_slot(file: &File, slot: u64, head: HeadRecord) -> io::Result<()> {
+fn write_slot(file: &File, slot: u64, head: SummaryRecord) -> io::Result<()> {
     let mut bytes = head.to_bytes().to_vec();
     bytes.extend_from_slice(&slot_checksum(&head.to_bytes()).to_be_bytes());
     file.write_all_at(&bytes, slot * BLOCK_BYTES)
@@ -154,15 +154,15 @@ fn slot_checksum(head: &[u8]) -> u64 {
     Checksum::of(&(WATERMARK_FILE, head)).0
 }
 
-fn read_slot(file: &File, slot: u64) -> io::Result<Option<HeadRecord>> {
+fn read_slot(file: &File, slot: u64) -> io::Result<Option<SummaryRecord>> {
     let mut bytes = [0; SLOT_BYTES];
     match file.read_exact_at(&mut bytes, slot * BLOCK_BYTES) {
         Ok(()) => {}
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
         Err(error) => return Err(error),
     }
-    let Some((head, stored)) = bytes.split_first_chunk::<{ HeadRecord::ENCODED_LEN }>() else {
+    let Some((head, stored)) = bytes.split_first_chunk::<{ SummaryRecord::ENCODED_LEN }>() else {
         return Ok(None);
     };
-    Ok((slot_checksum(head).to_be_bytes() == *stored).then(|| HeadRecord::from_bytes(*head)))
+    Ok((slot_checksum(head).to_be_bytes() == *stored).then(|| SummaryRecord::from_bytes(*head)))
 }

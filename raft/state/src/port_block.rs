@@ -59,7 +59,7 @@ pub fn ungranted_blocks(granted: &[u16]) -> Vec<u16> {
 
 /// The grantable NAT port blocks in the order in which `node` receives them: first those whose number has the parity of
 /// its ID. Partitioned nodes that each grant blocks to themselves collide only after one has used up its half.
-pub(crate) fn grant_order(node: NodeId) -> impl Iterator<Item = u16> {
+pub(crate) fn block_grant_order(node: NodeId) -> impl Iterator<Item = u16> {
     let own = u16::from(node.0 % 2);
     let half = move |parity| {
         (PREASSIGNED_BLOCKS..BLOCKS_PER_ADDRESS).filter(move |block| block % 2 == parity)
@@ -70,8 +70,8 @@ pub(crate) fn grant_order(node: NodeId) -> impl Iterator<Item = u16> {
 /// The order in which `node` takes NAT port blocks while it cannot reach the control group: first those that its peer
 /// `other` would be granted last. The two collide only after half of the blocks are used, whichever of them can reach
 /// the group.
-pub fn fallback_order(node: NodeId, other: NodeId) -> impl Iterator<Item = u16> {
-    let mut order: Vec<u16> = grant_order(other).collect();
+pub fn block_order_without_quorum(node: NodeId, other: NodeId) -> impl Iterator<Item = u16> {
+    let mut order: Vec<u16> = block_grant_order(other).collect();
     order.reverse();
     // Two IDs of equal parity would start with the same half, so the higher one starts at the end of the other half.
     if node > other && node.0 % 2 == other.0 % 2 {
@@ -108,10 +108,13 @@ mod tests {
 
     #[test]
     fn port_block_grant_order_starts_with_the_node_id_parity_and_has_each_block_once() {
-        let blocks: Vec<u16> = grant_order(NodeId(1)).collect();
+        let blocks: Vec<u16> = block_grant_order(NodeId(1)).collect();
         assert_eq!(blocks[..3], [17, 19, 21]);
         assert_eq!(blocks[55..58], [16, 18, 20]);
-        assert_eq!(grant_order(NodeId(2)).take(2).collect::<Vec<_>>(), [16, 18]);
+        assert_eq!(
+            block_grant_order(NodeId(2)).take(2).collect::<Vec<_>>(),
+            [16, 18]
+        );
         let mut all = blocks;
         all.sort_unstable();
         assert!(all.into_iter().eq(PREASSIGNED_BLOCKS..BLOCKS_PER_ADDRESS));
@@ -121,19 +124,23 @@ mod tests {
     fn node_without_quorum_takes_the_blocks_that_its_peer_is_granted_last() {
         let half = usize::from(BLOCKS_PER_ADDRESS - PREASSIGNED_BLOCKS) / 2;
         for (node, other) in [(1, 2), (1, 3), (2, 4), (2, 5)].map(|(a, b)| (NodeId(a), NodeId(b))) {
-            let taken = |node, other| fallback_order(node, other).take(half).collect::<Vec<_>>();
+            let taken = |node, other| {
+                block_order_without_quorum(node, other)
+                    .take(half)
+                    .collect::<Vec<_>>()
+            };
             let (here, there) = (taken(node, other), taken(other, node));
             assert!(
                 here.iter().all(|block| !there.contains(block)),
                 "{node}, {other}"
             );
-            let granted: Vec<u16> = grant_order(other).take(half / 2).collect();
+            let granted: Vec<u16> = block_grant_order(other).take(half / 2).collect();
             assert!(
                 here[..half / 2]
                     .iter()
                     .all(|block| !granted.contains(block))
             );
-            let mut all: Vec<_> = fallback_order(node, other).collect();
+            let mut all: Vec<_> = block_order_without_quorum(node, other).collect();
             all.sort_unstable();
             assert!(all.into_iter().eq(PREASSIGNED_BLOCKS..BLOCKS_PER_ADDRESS));
         }

@@ -19,7 +19,7 @@ proptest! {
         prop_assert_eq!(packed.len(), changes.len());
         prop_assert_eq!(unpack_all(&packed), Some(changes.clone()));
         for (packed, change) in packed.iter().zip(&changes) {
-            prop_assert_eq!((packed.id(), packed.rank()), (change.id(), change.rank()));
+            prop_assert_eq!((packed.id(), packed.epoch_and_version()), (change.id(), change.epoch_and_version()));
         }
         let bytes = postcard::to_stdvec(&packed).unwrap();
         let read: PackedChanges = postcard::from_bytes(&bytes).unwrap();

@@ -8,8 +8,8 @@ use proptest::prelude::*;
 use raft_state::{Batch, ClusterState, Incarnation, StateCommand, StateOutcome, Versioned};
 use types::flow_key::{Endpoint, FlowKey, Protocol};
 use types::{
-    Digest, Epoch, Giid, Hop, MacAddr, Name, NeighborRecord, NodeId, SessionChange, SessionId,
-    SessionRecord,
+    Epoch, Giid, Hop, MacAddr, Name, NeighborRecord, NodeId, SessionChange, SessionId,
+    SessionRecord, SessionTableDigest,
 };
 
 proptest! {
@@ -88,15 +88,15 @@ proptest! {
     #[test]
     fn incremental_digest_matches_the_recomputed_digest(batches in vec(any_batch(), 0..40)) {
         let state = state_after_batches(&batches);
-        let from_scratch: Digest = state.sessions().collect();
+        let from_scratch: SessionTableDigest = state.sessions().collect();
         let copied = ClusterState::decode(&state.encode().unwrap()).unwrap();
         for state in [&state, &copied] {
             prop_assert_eq!(state.digest(), from_scratch.clone());
             prop_assert_eq!(state.total_digest(), from_scratch.total());
         }
         for id in state.sessions().map(|record| record.id) {
-            let living = state.live_rank(id).map(|rank| (id, rank));
-            let listed = state.ranks_in([id.shard()]).find(|(found, _)| *found == id);
+            let living = state.live_session_version(id).map(|rank| (id, rank));
+            let listed = state.session_versions_in_shards([id.shard()]).find(|(found, _)| *found == id);
             prop_assert!(living.is_some() && listed == living);
         }
     }
@@ -329,7 +329,7 @@ fn naive_merge(batches: &[BatchSample]) -> BTreeMap<SessionId, (Epoch, u32)> {
     let mut newest = BTreeMap::<SessionId, SessionChange>::new();
     for change in batches.iter().flat_map(|(_, changes, _)| changes) {
         let known = newest.entry(change.id()).or_insert_with(|| change.clone());
-        if change.rank() > known.rank() {
+        if change.epoch_and_version() > known.epoch_and_version() {
             *known = change.clone();
         }
     }

@@ -73,7 +73,7 @@ proptest! {
         world.run_until_resolved();
         world.assert_invariants();
         let winner = world.sides.iter().position(|side| side.quarantined_index.is_none()).unwrap();
-        prop_assert!(!world.sides[winner].machine.is_frozen());
+        prop_assert!(!world.sides[winner].machine.are_proposals_blocked());
     }
 }
 
@@ -192,7 +192,7 @@ impl Simulation {
         // Raft appends internal entries even while proposals are refused.
         this.committed += 1;
         // While draining, proposals in flight are still acknowledged.
-        if !this.machine.is_frozen() || this.is_draining {
+        if !this.machine.are_proposals_blocked() || this.is_draining {
             this.acknowledged_index = this.committed;
         }
     }

@@ -135,7 +135,7 @@ impl Serialize for Command {
 }
 
 impl Command {
-    fn stripped(group: u32) -> Self {
+    fn stripped_command_for_group(group: u32) -> Self {
         match group {
             1 => Self::Control(ControlCommand::Stripped),
             _ => Self::State(StateCommand::Stripped),
@@ -251,7 +251,7 @@ impl RpcFixture {
         let mut honest = self.valid_rpcs(target, group, header.source);
         let (rpc_kind, reason) = match defect {
             RpcDefect::ProposesStrippedCommand => {
-                let payload = encode_payload(&Command::stripped(group).encode());
+                let payload = encode_payload(&Command::stripped_command_for_group(group).encode());
                 return Some((
                     checksummed_request(&header, Kind::Propose, payload),
                     "stripped for a witness",
@@ -372,7 +372,8 @@ impl ValidRpcs {
             }
             RpcDefect::StrippedEntry => {
                 self.log_id_mut(LogIdField::Entry);
-                self.append.entries[0].payload = EntryPayload::Normal(Command::stripped(group));
+                self.append.entries[0].payload =
+                    EntryPayload::Normal(Command::stripped_command_for_group(group));
                 (RpcKind::Append, "stripped for a witness")
             }
             RpcDefect::TransferToInvalidId(to) => {

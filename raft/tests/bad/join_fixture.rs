@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use identity::{Authority, CertificateRequest, DnsLabel, MemberKey, Secret, Subject};
+use identity::{CertificateAuthority, CertificateRequest, DnsLabel, MemberKey, Secret, Subject};
 use proto::raft::{JoinReply, JoinRequest, RenewReply, RenewRequest};
 use raft::MemberKind;
-use raft::test_support::{Issuer, RpcFailure};
+use raft::test_support::{CertificateIssuer, RpcFailure};
 use raft_state::{
     CertificateUpdate, Checksum, ControlCommand, ControlOutcome, MemberRecord, MembersCommand,
     MembersOutcome, MembershipState,
@@ -22,7 +22,7 @@ const TOKEN_TTL_SECS: u64 = 10_000_000;
 
 /// The control state that a rejected request must not change.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct ProtectedState {
+pub(crate) struct ControlStateSummary {
     term: u64,
     last_log_index: u64,
     applied_index: u64,
@@ -41,7 +41,7 @@ pub(crate) struct TokenSecrets {
 pub(crate) struct JoinFixture {
     runtime: Runtime,
     members: MemoryCluster,
-    issuer: Issuer,
+    issuer: CertificateIssuer,
     pub(crate) secrets: TokenSecrets,
     /// A valid join request. It is built once, because key generation is slow.
     pub(crate) valid_request: JoinRequest,
@@ -50,16 +50,20 @@ pub(crate) struct JoinFixture {
     /// A valid certificate renewal request of member 2.
     pub(crate) renewal: RenewRequest,
     /// The baseline control state, which must be unchanged after each rejected request.
-    pub(crate) baseline: ProtectedState,
+    pub(crate) baseline: ControlStateSummary,
 }
 
 impl JoinFixture {
     pub(crate) fn new() -> Self {
         let runtime = virtual_time_runtime();
-        let members = runtime.block_on(MemoryCluster::new().formed());
-        let authority = Authority::generate(DnsLabel::new("memory").unwrap(), NOW_UNIX_S).unwrap();
-        let issuer =
-            Issuer::for_simulation(&members.cluster(A).control, authority, Name::from("router"));
+        let members = runtime.block_on(MemoryCluster::new().start_until_all_vote());
+        let authority =
+            CertificateAuthority::generate(DnsLabel::new("memory").unwrap(), NOW_UNIX_S).unwrap();
+        let issuer = CertificateIssuer::for_simulation(
+            &members.cluster(A).control,
+            authority,
+            Name::from("router"),
+        );
         let secret = || Secret::random().unwrap();
         let secrets = TokenSecrets {
             unused: secret(),
@@ -76,7 +80,7 @@ impl JoinFixture {
                 public_key: renewal.public_key.into(),
                 signature: renewal.signature.into(),
             },
-            baseline: protected_state_of(&members),
+            baseline: control_state_summary_of(&members),
             runtime,
             members,
             issuer,
@@ -137,12 +141,12 @@ impl JoinFixture {
             })
             .await;
         });
-        self.baseline = self.protected_state();
+        self.baseline = self.control_state_summary();
     }
 
-    pub(crate) fn protected_state(&self) -> ProtectedState {
+    pub(crate) fn control_state_summary(&self) -> ControlStateSummary {
         let _inside = self.runtime.enter();
-        protected_state_of(&self.members)
+        control_state_summary_of(&self.members)
     }
 
     pub(crate) fn join(&self, request: JoinRequest) -> Result<JoinReply, RpcFailure> {
@@ -177,7 +181,7 @@ impl JoinFixture {
     ) -> RpcFailure {
         let refusal = refusal.unwrap_or_else(|| panic!("the request was accepted: {request:?}"));
         assert_eq!(
-            self.protected_state(),
+            self.control_state_summary(),
             self.baseline,
             "{refusal}: {request:?}"
         );
@@ -204,11 +208,11 @@ impl JoinFixture {
     }
 }
 
-fn protected_state_of(trio: &MemoryCluster) -> ProtectedState {
+fn control_state_summary_of(trio: &MemoryCluster) -> ControlStateSummary {
     let control = &trio.cluster(A).control;
     let (status, state) = (control.status(), control.state());
     let tokens = state.members().tokens();
-    ProtectedState {
+    ControlStateSummary {
         term: status.term,
         last_log_index: status.last_log_index,
         applied_index: status.applied,

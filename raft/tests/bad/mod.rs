@@ -68,7 +68,7 @@ impl RpcFixture {
         let members = runtime.block_on(async {
             let mut members = MemoryCluster::new();
             members.limits.snapshot_interval = 8;
-            let mut members = members.formed().await;
+            let mut members = members.start_until_all_vote().await;
             members.network.start_recording();
             commit_configs(members.cluster(A), 0..20).await;
             publish_neighbors(members.cluster(A), 1..60).await;

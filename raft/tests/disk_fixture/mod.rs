@@ -11,7 +11,7 @@ use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use proto::raft::{HelloReply, HelloRequest, Reply, Request, SnapshotChunk};
 use raft::test_support::{
-    Headroom, KvStore, RpcFailure, Server, SimulatedEnvironment, StoreChange, StoreKey,
+    DiskSpace, KvStore, RpcFailure, Server, SimulatedEnvironment, StoreChange, StoreKey,
     TrafficClass, Transport, set_thread_seed, start_simulated,
 };
 use raft::{
@@ -88,8 +88,8 @@ impl KvStore for SimulatedDisk {
         }
     }
 
-    fn headroom(&self) -> Result<Headroom, StoreError> {
-        Ok(Headroom {
+    fn headroom(&self) -> Result<DiskSpace, StoreError> {
+        Ok(DiskSpace {
             free_bytes: self.0.lock().free_bytes,
             total_bytes: DEFAULT_FREE_BYTES * 2,
             min_free_bytes: 1,
@@ -282,7 +282,7 @@ impl DiskFixture {
             store_incarnation,
             store_is_behind: false,
             started_isolated: false,
-            had_data: false,
+            had_committed_data: false,
             clock: Clock::start(),
             store: disk.clone(),
             transport: Arc::new(DirectTransport {

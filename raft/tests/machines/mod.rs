@@ -13,7 +13,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use identity::{Authority, DnsLabel, MemberKey, Subject, Token};
+use identity::{CertificateAuthority, DnsLabel, MemberKey, Subject, Token};
 use raft::{
     Cluster, ClusterPlan, Health, IssuerConfig, JoinApplicant, JoinError, JoinResult, Limits,
     ListenSockets, Member, MemberKind, MemberRole, Membership, RemovalNotice, TimerSettings,
@@ -60,7 +60,7 @@ pub(crate) fn init_cluster_in_the_past(cluster: &str, name: &str, ago: Duration)
         cluster: DnsLabel::new(cluster).unwrap(),
         member: DnsLabel::new(name).unwrap(),
     };
-    let authority = Authority::generate(subject.cluster.clone(), now).unwrap();
+    let authority = CertificateAuthority::generate(subject.cluster.clone(), now).unwrap();
     let key = MemberKey::generate().unwrap();
     let request = key.certificate_request(&subject).unwrap();
     let certificate = authority
@@ -68,7 +68,7 @@ pub(crate) fn init_cluster_in_the_past(cluster: &str, name: &str, ago: Duration)
             (&subject.member, MemberKind::Node),
             &request,
             now,
-            Authority::MEMBER_LIFETIME_SECS,
+            CertificateAuthority::MEMBER_LIFETIME_SECS,
         )
         .unwrap();
     let listener = crate::support::bind_loopback_listener();
@@ -133,7 +133,7 @@ const CLUSTER_TIMING: TimerSettings = TimerSettings {
 };
 
 /// Accepts every joining member except one named `nobody`, as if only that name were not configured.
-fn check_configured(applicant: &JoinApplicant<'_>) -> Result<(), String> {
+fn check_applicant_is_configured(applicant: &JoinApplicant<'_>) -> Result<(), String> {
     match applicant.name {
         "nobody" => Err("there is no node nobody".to_owned()),
         _ => Ok(()),
@@ -181,7 +181,7 @@ impl Machine {
                     router: Name::from("router"),
                     heartbeat_key_file: Some(self.file_path("heartbeat.key")),
                     timers: CLUSTER_TIMING,
-                    check_applicant: check_configured,
+                    check_applicant: check_applicant_is_configured,
                 }),
             }),
             timing: Timing {
@@ -264,7 +264,7 @@ pub(crate) async fn pair_with_witness() -> [Machine; 3] {
     let mut a = init_cluster("west", "a");
     a.start().await;
     a.wait_for_member_list().await;
-    pad_log(&a).await;
+    append_filler_entries(&a).await;
     let mut b = join_new_machine(&a.create_join_token(MemberKind::Node).await, "b")
         .await
         .unwrap();
@@ -296,7 +296,7 @@ pub(crate) async fn make_leader([a, b, w]: &mut [Machine; 3], wanted: NodeId) {
 
 /// Appends more log entries than one message carries, so that a joining member receives the member lists in several
 /// steps.
-async fn pad_log(machine: &Machine) {
+async fn append_filler_entries(machine: &Machine) {
     for _ in 0..30 {
         let name = "nobody's".into();
         let command = ControlCommand::DropCandidate { name };

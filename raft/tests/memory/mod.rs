@@ -87,7 +87,7 @@ impl MemoryCluster {
     }
 
     /// Starts all members and waits until all are voters.
-    pub(crate) async fn formed(mut self) -> Self {
+    pub(crate) async fn start_until_all_vote(mut self) -> Self {
         for id in [A, B, W] {
             self.start(id).await;
         }
@@ -126,7 +126,7 @@ impl MemoryCluster {
             store_incarnation: self.restored_incarnations.get(&member_id).copied(),
             store_is_behind: false,
             started_isolated: self.restored_incarnations.contains_key(&member_id),
-            had_data: false,
+            had_committed_data: false,
             clock: self.clock,
             store: self.stores.entry(member_id).or_default().clone(),
             transport: self.network.transport_for(member_id),

@@ -180,7 +180,10 @@ impl MemoryTransport {
 
     /// Returns a closure that checks whether this member and `to` are still connected: neither has restarted and they
     /// are not partitioned.
-    fn connection_check(&self, to: NodeId) -> impl Fn() -> bool + Clone + Send + Sync + 'static {
+    fn is_connected_predicate(
+        &self,
+        to: NodeId,
+    ) -> impl Fn() -> bool + Clone + Send + Sync + 'static {
         let (network, local_id, local_stops) =
             (Arc::clone(&self.network), self.local_id, self.stop_count);
         let peer_stops = self.network.stop_count_of(to);
@@ -203,7 +206,7 @@ impl MemoryTransport {
     {
         let (answer, answered) = tokio::sync::oneshot::channel();
         let (network, local_id) = (Arc::clone(&self.network), self.local_id);
-        let live = self.connection_check(to);
+        let live = self.is_connected_predicate(to);
         spawn_delivery(async move {
             tokio::time::sleep(network.delay_between(local_id, to)).await;
             if !live() {
@@ -342,7 +345,7 @@ impl StreamingTransport for MemoryTransport {
     ) -> BoxFuture<'_, Result<ReplyStream, RpcFailure>> {
         Box::pin(async move {
             let delay = self.network.delay_between(self.local_id, to);
-            let live = self.connection_check(to);
+            let live = self.is_connected_predicate(to);
             let transport = self.clone();
             let requests = requests.map(move |request| {
                 transport.record_message(to, || RecordedMessage::Append(request.clone()));

@@ -89,7 +89,7 @@ impl LoopbackCluster {
     }
 
     /// Starts two nodes and a witness, and waits until all are voters in both Raft groups.
-    pub(crate) async fn formed() -> Self {
+    pub(crate) async fn started_pair_with_witness() -> Self {
         let mut lab = Self::pair_with_witness();
         lab.start_all().await;
         lab.wait_for_voters(&[NodeId(1), NodeId(2), NodeId(3)])
@@ -145,7 +145,7 @@ impl LoopbackCluster {
     }
 
     /// Publishes session changes from `node` to the state group.
-    pub(crate) fn publish(&self, node: NodeId, sessions: Vec<SessionChange>) {
+    pub(crate) fn publish_sessions(&self, node: NodeId, sessions: Vec<SessionChange>) {
         let state = &self.cluster(node).state;
         state.publish(sessions, vec![]).unwrap();
     }
@@ -179,7 +179,7 @@ impl LoopbackCluster {
     }
 
     /// Builds a cluster with a different cluster ID, whose members 1 and 3 have the addresses of those in `other`.
-    pub(crate) fn foreign_cluster_for(other: &Self) -> Self {
+    pub(crate) fn other_cluster_at_same_addresses(other: &Self) -> Self {
         let mut foreign = Self::pair_with_witness();
         "another".clone_into(&mut foreign.cluster_id);
         for place in [0, 2] {
@@ -197,7 +197,7 @@ impl LoopbackCluster {
     }
 
     pub(crate) fn limit_unreplicated_bytes(&mut self, bytes: usize) {
-        self.limits.unreplicated_config_bytes = bytes;
+        self.limits.max_unreplicated_config_bytes = bytes;
     }
 
     pub(crate) fn use_frequent_snapshots(&mut self) {
@@ -221,7 +221,7 @@ impl LoopbackCluster {
     }
 
     /// Makes `node` use `name` for itself; the other members keep its real name.
-    pub(crate) fn set_alias(&mut self, node: NodeId, name: &str) {
+    pub(crate) fn override_own_name(&mut self, node: NodeId, name: &str) {
         self.aliases.insert(node, Name::from(name));
     }
 

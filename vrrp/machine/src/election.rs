@@ -20,7 +20,7 @@ pub enum ElectionResult {
     Yield,
 }
 
-fn elect_greater<T: Ord>(local: &T, peer: &T) -> ElectionResult {
+fn elect_by_greater_value<T: Ord>(local: &T, peer: &T) -> ElectionResult {
     match local.cmp(peer) {
         Ordering::Less => ElectionResult::Yield,
         Ordering::Equal | Ordering::Greater => ElectionResult::Stay,
@@ -30,18 +30,18 @@ fn elect_greater<T: Ord>(local: &T, peer: &T) -> ElectionResult {
 /// Elects by RFC 9568 §6.4.3: the higher priority wins, then the greater address. `IpAddr` compares addresses of one
 /// family as unsigned numbers in network order, as required.
 pub fn elect_by_vrrp(local: (Priority, IpAddr), peer: (Priority, IpAddr)) -> ElectionResult {
-    elect_greater(&local, &peer)
+    elect_by_greater_value(&local, &peer)
 }
 
 /// Elects by epoch: the later claim wins, whatever the priorities are. A node with more links wins by claiming a new
 /// epoch.
 pub fn elect_by_epoch(local: Epoch, peer: Epoch) -> ElectionResult {
-    elect_greater(&local, &peer)
+    elect_by_greater_value(&local, &peer)
 }
 
 /// Elects within a pair that receives only advertisements: the higher priority wins, then the greater node ID.
 pub fn elect_by_node_id(local: (Priority, NodeId), peer: (Priority, NodeId)) -> ElectionResult {
-    elect_greater(&local, &peer)
+    elect_by_greater_value(&local, &peer)
 }
 
 #[cfg(test)]

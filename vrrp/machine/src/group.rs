@@ -39,7 +39,7 @@ pub use self::action::{
     Action, DetectionSource, DualActive, GroupReport, StateName, Transition, TransitionCause,
 };
 pub use self::effective_priority::{LINK_DOWN_PENALTY, links_down};
-pub use self::event::{Event, GroupPlan, InvalidGroup, MemberId, MemberPlan, PeerClaim};
+pub use self::event::{Event, GroupPlan, HeartbeatState, InvalidGroup, MemberId, MemberPlan};
 pub use self::probing::PROBE_HOLD_TIME;
 pub use self::reconfigure::{CONFIG_SETTLE_TIME, MemberOrigin};
 pub use self::simulated_failure::SIMULATED_FAILURE_INTERVALS;
@@ -168,12 +168,12 @@ impl Group {
     }
 
     /// The end of the hold time after startup, before which this node does not take over.
-    pub const fn start_hold_ends(&self) -> Instant {
+    pub const fn startup_hold_ends_at(&self) -> Instant {
         self.start_hold_ends_at
     }
 
     /// The group state to send in a heartbeat. `receives_peer` is whether the peer's heartbeats arrive on that HA link.
-    pub fn heartbeat_claim(&self, receives_peer: bool, now: Instant) -> PeerClaim {
+    pub fn state_for_heartbeat(&self, receives_peer: bool, now: Instant) -> HeartbeatState {
         let (state, epoch, parting) = match self.role {
             Role::Initialize => (PeerState::Initialize, self.highest_epoch, None),
             Role::Backup(backup) => {
@@ -183,7 +183,7 @@ impl Group {
             }
             Role::Active { epoch } => (PeerState::Active, epoch, None),
         };
-        PeerClaim {
+        HeartbeatState {
             node: self.plan.node,
             state,
             epoch,
@@ -266,7 +266,7 @@ impl Group {
             Event::Maintenance(begins) => self.update_penalties(|it| it.in_maintenance = begins),
             Event::Late(lateness) => {
                 if let Role::Backup(backup) = &mut self.role {
-                    backup.allow_for_lateness(lateness, self.plan.interval.duration(), now);
+                    backup.compensate_for_late_wakeup(lateness, self.plan.interval.duration(), now);
                 }
                 Vec::new()
             }
@@ -302,7 +302,7 @@ impl Group {
                 if self.simulated_failure.is_some_and(|it| it.ends_at <= now) {
                     actions.extend(self.end_simulated_failure());
                 }
-                actions.extend(self.drive_members(RouterEvent::Tick, now));
+                actions.extend(self.dispatch_to_members(RouterEvent::Tick, now));
                 actions.extend(self.reassert_if_due(now));
                 actions
             }
@@ -330,7 +330,7 @@ impl Group {
             Role::Active { .. } => true,
         };
         let mut actions: Vec<_> = forwards.then_some(Action::CloseGate).into_iter().collect();
-        actions.extend(self.drive_members(RouterEvent::Shutdown, now));
+        actions.extend(self.dispatch_to_members(RouterEvent::Shutdown, now));
         self.role = Role::Initialize;
         self.peer.in_conflict = false;
         actions.push(Action::Heartbeat);
@@ -339,7 +339,7 @@ impl Group {
     }
 
     /// Passes `event` to every member whose link is up. The others stay in Initialize.
-    fn drive_members(&mut self, event: RouterEvent, now: Instant) -> Vec<Action> {
+    fn dispatch_to_members(&mut self, event: RouterEvent, now: Instant) -> Vec<Action> {
         let linked = self.members.iter_mut().filter(|it| it.link_up);
         linked.flat_map(|it| it.handle_event(event, now)).collect()
     }
@@ -354,12 +354,13 @@ impl Group {
     }
 
     /// The members whose link is up.
-    fn linked(&self) -> impl Iterator<Item = MemberId> {
+    fn members_with_link_up(&self) -> impl Iterator<Item = MemberId> {
         self.members.iter().filter(|it| it.link_up).map(|it| it.id)
     }
 
     fn announce_all(&self) -> impl Iterator<Item = Action> {
-        self.linked().map(|member| Action::Announce { member })
+        self.members_with_link_up()
+            .map(|member| Action::Announce { member })
     }
 
     fn report_transition(

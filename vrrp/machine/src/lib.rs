@@ -22,7 +22,7 @@ pub mod tracking;
 pub use advert::{Advert, Family, Priority, ReservedPriority};
 pub use group::{
     Action, CONFIG_SETTLE_TIME, DetectionSource, DualActive, Event, Group, GroupPlan, GroupReport,
-    GroupState, InvalidGroup, MemberId, MemberOrigin, MemberPlan, PROBE_HOLD_TIME, PeerClaim,
+    GroupState, HeartbeatState, InvalidGroup, MemberId, MemberOrigin, MemberPlan, PROBE_HOLD_TIME,
     SIMULATED_FAILURE_INTERVALS, StateName, Transition, TransitionCause,
 };
 pub use router::{RouterAction, RouterEvent, RouterPlan, RouterState, VirtualRouter};

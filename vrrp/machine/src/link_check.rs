@@ -31,10 +31,10 @@ const MAX_MONITORED_NETWORKS: usize = 4;
 const MAX_UNANSWERED_HOSTS: usize = 16;
 /// The ticks for which an active node waits on an untestable device before it hands the active role to its peer for a
 /// trial.
-const TRIAL_DELAY_TICKS: u32 = 25;
-const TRIAL_LENGTH_TICKS: u32 = 150;
+const TEST_SWITCHOVER_DELAY_TICKS: u32 = 25;
+const TEST_SWITCHOVER_LENGTH_TICKS: u32 = 150;
 /// How often at most the length of a role trial doubles; it doubles with every second repetition.
-const MAX_TRIAL_DOUBLINGS: u32 = 5;
+const MAX_TEST_SWITCHOVER_DOUBLINGS: u32 = 5;
 
 /// A hello or host probe that the link check requests to be sent.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -46,7 +46,7 @@ pub enum LinkCheckFrame {
         /// The hello's destination: the MAC address of the peer's device, or the broadcast address.
         dst: MacAddr,
         /// Whether the peer's hellos arrive on this network-interface.
-        receives_peer: bool,
+        receives_peer_hellos: bool,
     },
     /// An ARP request or neighbour solicitation for this host, on this network-interface.
     Probe(Giid, IpAddr),
@@ -69,7 +69,7 @@ pub struct TickInputs<'a> {
 /// The progress of a role trial, in which the peer gets the active role to test a device on which no hello passes and
 /// no host is known.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-enum RoleTrial {
+enum TestSwitchover {
     #[default]
     Idle,
     /// The remaining ticks in the active role before this node hands the role to its peer.
@@ -84,7 +84,7 @@ pub struct DeviceCheck {
     ticks: u32,
     /// The peer's MAC address, and the ticks since its last hello on any VLAN.
     peer: Option<(MacAddr, u32)>,
-    trial: RoleTrial,
+    trial: TestSwitchover,
     /// How often the role trial has been repeated because the device has no address.
     trial_repeats: u32,
 }
@@ -119,7 +119,7 @@ impl DeviceCheck {
         is_first.then_some(LinkCheckFrame::Hello {
             interface,
             dst: src,
-            receives_peer: true,
+            receives_peer_hellos: true,
         })
     }
 
@@ -143,14 +143,14 @@ impl DeviceCheck {
         let mut frames = Vec::new();
         for (turn, (&interface, network)) in (0..).zip(&mut self.networks) {
             network.tick(interface, inputs, timeout);
-            let receives_peer = network.receives_peer();
+            let receives_peer_hellos = network.receives_peer_hellos();
             let dst = self.peer.map_or(MacAddr::BROADCAST, |(mac, _)| mac);
             let period = period.max(network.hello_period());
             if inputs.has_carrier && self.ticks.wrapping_add(turn).is_multiple_of(period) {
                 frames.push(LinkCheckFrame::Hello {
                     interface,
                     dst,
-                    receives_peer,
+                    receives_peer_hellos,
                 });
             }
         }
@@ -161,31 +161,34 @@ impl DeviceCheck {
             let hosts = network.next_probe_targets().into_iter();
             frames.extend(hosts.map(|host| LinkCheckFrame::Probe(interface, host)));
         }
-        self.advance_trial(inputs);
+        self.advance_test_switchover(inputs);
         frames
     }
 
-    fn advance_trial(&mut self, inputs: TickInputs<'_>) {
+    fn advance_test_switchover(&mut self, inputs: TickInputs<'_>) {
         let is_untestable = self.states().all(|(_, it)| it == Connectivity::Untested);
         self.trial = match self.trial {
-            _ if !is_untestable || inputs.peer_reachable_hosts.is_none() => RoleTrial::Idle,
-            RoleTrial::Idle => {
+            _ if !is_untestable || inputs.peer_reachable_hosts.is_none() => TestSwitchover::Idle,
+            TestSwitchover::Idle => {
                 self.trial_repeats = 0;
-                RoleTrial::DueIn(TRIAL_DELAY_TICKS)
+                TestSwitchover::DueIn(TEST_SWITCHOVER_DELAY_TICKS)
             }
-            RoleTrial::DueIn(left) if inputs.is_active => RoleTrial::DueIn(left.saturating_sub(1)),
-            RoleTrial::Done if inputs.is_active && !inputs.has_address => {
+            TestSwitchover::DueIn(left) if inputs.is_active => {
+                TestSwitchover::DueIn(left.saturating_sub(1))
+            }
+            TestSwitchover::Done if inputs.is_active && !inputs.has_address => {
                 self.trial_repeats = self.trial_repeats.saturating_add(1);
-                RoleTrial::DueIn(
-                    TRIAL_LENGTH_TICKS << (self.trial_repeats / 2).min(MAX_TRIAL_DOUBLINGS),
+                TestSwitchover::DueIn(
+                    TEST_SWITCHOVER_LENGTH_TICKS
+                        << (self.trial_repeats / 2).min(MAX_TEST_SWITCHOVER_DOUBLINGS),
                 )
             }
-            RoleTrial::DueIn(0) | RoleTrial::Done => RoleTrial::Done,
+            TestSwitchover::DueIn(0) | TestSwitchover::Done => TestSwitchover::Done,
             // A node that has been standby for longer than a startup takes gets the role for the peer's trial.
-            RoleTrial::DueIn(_) if self.ticks > TRIAL_DELAY_TICKS => {
-                RoleTrial::DueIn(TRIAL_LENGTH_TICKS)
+            TestSwitchover::DueIn(_) if self.ticks > TEST_SWITCHOVER_DELAY_TICKS => {
+                TestSwitchover::DueIn(TEST_SWITCHOVER_LENGTH_TICKS)
             }
-            waiting @ RoleTrial::DueIn(_) => waiting,
+            waiting @ TestSwitchover::DueIn(_) => waiting,
         };
     }
 
@@ -210,14 +213,14 @@ impl DeviceCheck {
     }
 
     /// Adds a host from the peer's [`DeviceCheck::unanswered_hosts`] list to the hosts that this node probes.
-    pub fn add_suggested_host(&mut self, interface: Giid, host: IpAddr) {
+    pub fn add_probe_target_from_peer(&mut self, interface: Giid, host: IpAddr) {
         if let Some(network) = self.networks.get_mut(&interface) {
-            network.add_suggested_host(host);
+            network.add_probe_target_from_peer(host);
         }
     }
 
     /// Whether the peer's hellos arrive on any VLAN.
-    pub const fn receives_peer(&self) -> bool {
+    pub const fn receives_peer_hellos(&self) -> bool {
         self.peer.is_some()
     }
 
@@ -229,8 +232,8 @@ impl DeviceCheck {
 
     /// Whether the peer should get the active role to test this device, because only an active node obtains a DHCP
     /// lease and learns hosts.
-    pub fn is_role_trial_due(&self) -> bool {
-        self.trial == RoleTrial::DueIn(0)
+    pub fn is_test_switchover_due(&self) -> bool {
+        self.trial == TestSwitchover::DueIn(0)
     }
 }
 

@@ -122,12 +122,13 @@ impl NeighborTracker {
     }
 
     /// Whether a probe has gone unanswered, or replies resumed too recently for the peer node to have seen them.
-    pub fn is_doubtful(&self) -> bool {
-        self.consecutive_misses > 0 || self.consecutive_replies < self.replies_until_certain()
+    pub fn is_reachability_uncertain(&self) -> bool {
+        self.consecutive_misses > 0
+            || self.consecutive_replies < self.replies_until_peer_sees_recovery()
     }
 
     /// The number of consecutive replies after which the peer node has also seen the recovery.
-    fn replies_until_certain(&self) -> u32 {
+    fn replies_until_peer_sees_recovery(&self) -> u32 {
         let probes = self.detection_skew.as_nanos() / self.interval.as_nanos().max(1);
         let probes = u32::try_from(probes).unwrap_or(u32::MAX);
         probes.saturating_add(MISSES_UNTIL_LOST)
@@ -154,14 +155,14 @@ impl NeighborTracker {
     }
 
     /// Whether the neighbour is reached and has answered all recent probes, so that further replies change nothing.
-    pub fn is_steady(&self) -> bool {
+    pub fn is_stably_reachable(&self) -> bool {
         self.reachability == NeighborReachability::Reached
             && !self.awaiting_reply
-            && !self.is_doubtful()
+            && !self.is_reachability_uncertain()
     }
 
     /// Counts the probes that were due before `now` as answered. A caller that is notified of failures by events may
-    /// pause probing while [`NeighborTracker::is_steady`], and calls this when it resumes.
+    /// pause probing while [`NeighborTracker::is_stably_reachable`], and calls this when it resumes.
     pub fn skip_probes(&mut self, now: Instant) {
         let paused = now.saturating_since(self.next_probe_at);
         let skipped = paused.as_nanos() / self.interval.as_nanos().max(1);
@@ -195,7 +196,9 @@ impl NeighborTracker {
             NeighborReachability::Lost => self.reachability = NeighborReachability::Returning,
             NeighborReachability::Returning
                 if self.consecutive_replies
-                    >= self.required_replies.max(self.replies_until_certain()) =>
+                    >= self
+                        .required_replies
+                        .max(self.replies_until_peer_sees_recovery()) =>
             {
                 self.reachability = NeighborReachability::Reached;
                 self.probes_since_recovery = 0;
@@ -211,7 +214,7 @@ pub struct NeighborPenaltyInput {
     /// The neighbour's current reachability.
     pub reachability: NeighborReachability,
     /// Whether the neighbour has recently missed a probe, and so may be about to be lost.
-    pub is_doubtful: bool,
+    pub is_reachability_uncertain: bool,
     /// The amount that the neighbour's loss subtracts from the priority.
     pub weight: u8,
 }
@@ -242,7 +245,7 @@ impl PriorityPenalty {
     pub fn from_neighbors(neighbours: impl IntoIterator<Item = NeighborPenaltyInput>) -> Self {
         let mut penalty = Self::default();
         for neighbour in neighbours {
-            let sum = match (neighbour.reachability, neighbour.is_doubtful) {
+            let sum = match (neighbour.reachability, neighbour.is_reachability_uncertain) {
                 (NeighborReachability::Lost, _) => &mut penalty.lost,
                 (NeighborReachability::Reached | NeighborReachability::Returning, true) => {
                     &mut penalty.doubtful
@@ -269,7 +272,7 @@ mod tests {
         let mut tracker = NeighborTracker::new(PROBE_INTERVAL, Duration::ZERO, Instant::START);
         let replies_until_steady = |tracker: &mut NeighborTracker| {
             let mut replies = 0;
-            while !tracker.is_steady() {
+            while !tracker.is_stably_reachable() {
                 tracker.on_probe_sent(tracker.next_probe_at());
                 tracker.on_reply();
                 replies += 1;
@@ -282,7 +285,7 @@ mod tests {
         let later = tracker.next_probe_at() + PROBE_INTERVAL * FLAP_WINDOW_PROBES;
         tracker.skip_probes(later);
         tracker.on_probe_sent(later);
-        assert!(!tracker.is_doubtful() && !tracker.is_steady());
+        assert!(!tracker.is_reachability_uncertain() && !tracker.is_stably_reachable());
         tracker.mark_lost();
         assert_eq!(replies_until_steady(&mut tracker), MIN_RECOVERY_REPLIES);
     }
@@ -354,17 +357,17 @@ mod tests {
     }
 
     #[test]
-    fn neighbor_is_doubtful_after_a_thread_stall_until_it_replies() {
+    fn reachability_is_uncertain_after_a_thread_stall_until_the_neighbor_replies() {
         let mut tracker = NeighborTracker::new(PROBE_INTERVAL, Duration::ZERO, Instant::START);
         tracker.on_probe_sent(Instant::START);
         tracker.on_reply();
         let late = tracker.next_probe_at() + PROBE_INTERVAL;
         for _ in 0..MISSES_UNTIL_LOST {
             tracker.on_probe_sent(late.max(tracker.next_probe_at()));
-            assert!(tracker.is_doubtful());
+            assert!(tracker.is_reachability_uncertain());
             tracker.on_reply();
         }
-        assert!(!tracker.is_doubtful());
+        assert!(!tracker.is_reachability_uncertain());
     }
 
     proptest! {
@@ -397,7 +400,7 @@ mod tests {
                 }
                 let is_asleep = wakes_at(standby.next_probe_at()) != standby.next_probe_at() && now >= standby.next_probe_at();
                 if active.reachability() == NeighborReachability::Lost && !is_asleep {
-                    let doubts = standby.is_doubtful() || standby.reachability() == NeighborReachability::Lost;
+                    let doubts = standby.is_reachability_uncertain() || standby.reachability() == NeighborReachability::Lost;
                     prop_assert!(doubts, "at {now}");
                 }
             }
@@ -410,7 +413,7 @@ mod tests {
             PriorityPenalty::from_neighbors(neighbours.iter().map(
                 |(reachability, is_doubtful, weight)| NeighborPenaltyInput {
                     reachability: *reachability,
-                    is_doubtful: *is_doubtful,
+                    is_reachability_uncertain: *is_doubtful,
                     weight: *weight,
                 },
             ))

@@ -8,8 +8,8 @@ use std::time::Duration;
 use proptest::prelude::*;
 use types::{ConflictProbe, Epoch, Instant, NodeId, PeerState, SwitchoverReason, Vrid};
 use vrrp_machine::{
-    Action, Advert, AdvertInterval, Event, Family, Group, GroupPlan, GroupState, MemberId,
-    MemberPlan, PeerClaim, Priority, PriorityPenalty, RouterState,
+    Action, Advert, AdvertInterval, Event, Family, Group, GroupPlan, GroupState, HeartbeatState,
+    MemberId, MemberPlan, Priority, PriorityPenalty, RouterState,
 };
 
 const LOCAL_NODE: NodeId = NodeId(1);
@@ -285,7 +285,7 @@ fn arb_probe() -> impl Strategy<Value = ConflictProbe> {
     })
 }
 
-fn arb_peer_claim() -> impl Strategy<Value = PeerClaim> {
+fn arb_peer_claim() -> impl Strategy<Value = HeartbeatState> {
     let state = prop_oneof![
         Just(PeerState::Initialize),
         Just(PeerState::Backup),
@@ -295,7 +295,7 @@ fn arb_peer_claim() -> impl Strategy<Value = PeerClaim> {
     ];
     let lost = prop_oneof![3 => Just(0), 1 => any::<u16>()];
     (state, 0_u64..6, 1_u8..255, lost, any::<bool>()).prop_map(
-        |(state, count, priority, lost, hears_us)| PeerClaim {
+        |(state, count, priority, lost, hears_us)| HeartbeatState {
             node: NodeId(2),
             state,
             epoch: make_epoch(count, 2),

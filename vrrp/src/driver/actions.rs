@@ -22,7 +22,7 @@ const RESIGN_REPEATS: u32 = 2;
 
 /// The cause and timestamps of one step's actions, for the failover timeline.
 #[derive(Debug, Default)]
-struct StepRecord {
+struct TransitionTimeline {
     cause: Option<TransitionCause>,
     fence_changed_at: Option<Instant>,
     announced_at: Option<Instant>,
@@ -36,7 +36,7 @@ impl Driver {
     }
 
     pub(super) fn perform_actions(&mut self, actions: Vec<Action>, now: Instant) {
-        let mut done = StepRecord::default();
+        let mut done = TransitionTimeline::default();
         let acted = !actions.is_empty();
         for action in actions {
             self.perform_action(action, &mut done, now);
@@ -52,7 +52,7 @@ impl Driver {
         }
     }
 
-    fn perform_action(&mut self, action: Action, done: &mut StepRecord, now: Instant) {
+    fn perform_action(&mut self, action: Action, done: &mut TransitionTimeline, now: Instant) {
         match action {
             Action::OpenGate(epoch) => {
                 self.outputs.gate.open(epoch);
@@ -99,7 +99,7 @@ impl Driver {
     }
 
     /// Stops announcing the virtual addresses, and records when the epoch fence changed.
-    fn stop_announcing(&mut self, done: &mut StepRecord) {
+    fn stop_announcing(&mut self, done: &mut TransitionTimeline) {
         done.fence_changed_at = Some(self.outputs.clock.now());
         for member in &mut self.members {
             member.announcer.stop();
@@ -115,7 +115,7 @@ impl Driver {
         }
     }
 
-    fn handle_report(&mut self, report: &GroupReport, done: &StepRecord, now: Instant) {
+    fn handle_report(&mut self, report: &GroupReport, done: &TransitionTimeline, now: Instant) {
         let event = match *report {
             GroupReport::Transition(change) => {
                 let peer_state = self.peer.map(|it| it.state);
@@ -124,7 +124,7 @@ impl Driver {
                     to: change.to,
                     epoch: change.epoch,
                     cause: change.cause,
-                    is_peer_process_gone: self.links.is_refused()
+                    is_peer_process_gone: self.links.is_peer_port_unreachable()
                         || peer_state == Some(PeerState::Initialize),
                     is_link_lost: links_down(self.former_active_penalty(change.to)) > 0,
                     dual_active: self

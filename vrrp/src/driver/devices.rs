@@ -5,7 +5,7 @@ use vrrp_machine::Event as MachineEvent;
 
 use super::Driver;
 use crate::event::Event;
-use crate::socket::FramePort;
+use crate::socket::PacketSocketPair;
 
 impl Driver {
     /// Runs the link checks if they are due. A device that they find dead counts as having no link.
@@ -34,8 +34,8 @@ impl Driver {
             if self.requests.is_being_removed(&member.plan) {
                 continue;
             }
-            let without_carrier = &self.requests.without_carrier;
-            member.has_carrier = member.port().is_some_and(FramePort::has_device)
+            let without_carrier = &self.requests.devices_without_carrier;
+            member.has_carrier = member.port().is_some_and(PacketSocketPair::has_device)
                 && !without_carrier.load().contains(&member.plan.device)
                 && self.monitor.is_up(member.device());
             let fault = self.injected_fault;

@@ -11,7 +11,7 @@ use crate::plan::ForwardFlooded;
 
 impl Driver {
     /// Records that a message from the peer has arrived, and that the next one is due after `interval`.
-    pub(super) fn expect_next_message(&mut self, interval: Duration, now: Instant) {
+    pub(super) fn record_peer_message(&mut self, interval: Duration, now: Instant) {
         self.peer_overdue_at = Some(now + interval * 3 / 2);
     }
 

@@ -19,7 +19,7 @@ use crate::liveness::{
 
 /// The schedule of liveness probes to the active peer.
 #[derive(Debug, Default)]
-pub(super) struct PeerWatch {
+pub(super) struct LivenessProbeSchedule {
     /// The start time that identifies the probed active peer's process; `None` while no peer is probed.
     peer_boot: Option<u64>,
     /// When the peer's heartbeats stopped, and the number of liveness probes sent since. Counting probes lets a late
@@ -29,9 +29,9 @@ pub(super) struct PeerWatch {
 }
 
 impl Driver {
-    pub(super) fn drain_liveness(&mut self, now: Instant) {
+    pub(super) fn read_liveness_frames(&mut self, now: Instant) {
         let is_active = self.is_advertising();
-        let own = is_active.then(|| self.group.heartbeat_claim(false, now).boot);
+        let own = is_active.then(|| self.group.state_for_heartbeat(false, now).boot);
         let mut has_replied = false;
         for member in &mut self.members {
             let mut hellos = Vec::new();
@@ -43,7 +43,7 @@ impl Driver {
             }
         }
         if has_replied && self.watch.confirming.is_some() {
-            self.reset_peer_watch(None, now);
+            self.reset_liveness_probe_schedule(None, now);
         }
     }
 
@@ -53,7 +53,7 @@ impl Driver {
         });
         let target = target.filter(|_| self.group.state_name() != StateName::Active);
         if target != self.watch.peer_boot {
-            self.reset_peer_watch(target, now);
+            self.reset_liveness_probe_schedule(target, now);
         }
         if self.peer.is_some() {
             self.watch.confirming = None;
@@ -74,7 +74,7 @@ impl Driver {
             None => {
                 self.watch.next_at = now + PROBE_INTERVAL;
                 for member in &mut self.members {
-                    member.liveness.path.advance_age();
+                    member.liveness.path.age_last_message();
                 }
             }
         }
@@ -86,8 +86,8 @@ impl Driver {
         }
     }
 
-    fn reset_peer_watch(&mut self, peer_boot: Option<u64>, now: Instant) {
-        self.watch = PeerWatch {
+    fn reset_liveness_probe_schedule(&mut self, peer_boot: Option<u64>, now: Instant) {
+        self.watch = LivenessProbeSchedule {
             peer_boot,
             confirming: None,
             next_at: now,
@@ -104,6 +104,6 @@ impl Driver {
             // An advertisement in the second half of this time, while the probes were sent, cancels the timeout.
             self.dispatch(MachineEvent::RouterSilent(member, (now - since) * 2), now);
         }
-        self.reset_peer_watch(None, now);
+        self.reset_liveness_probe_schedule(None, now);
     }
 }

@@ -6,7 +6,7 @@ use types::Instant;
 use vrrp_machine::{MemberId, MemberOrigin};
 
 use super::Driver;
-use crate::bound_member::{BoundMember, BoundSettings};
+use crate::bound_member::{MemberWithSockets, SettingsWithSockets};
 use crate::member::Member;
 use crate::plan::StartError;
 use crate::socket::close_in_background;
@@ -23,8 +23,12 @@ impl Driver {
         close_in_background(std::mem::replace(&mut self.last_settings, wanted));
     }
 
-    fn reconfigure(&mut self, wanted: &BoundSettings, now: Instant) -> Result<(), StartError> {
-        let boot = self.group.heartbeat_claim(false, now).boot;
+    fn reconfigure(
+        &mut self,
+        wanted: &SettingsWithSockets,
+        now: Instant,
+    ) -> Result<(), StartError> {
+        let boot = self.group.state_for_heartbeat(false, now).boot;
         let plan = self.plan.to_machine_plan(&wanted.settings, boot)?;
         let origins = wanted.members.iter().map(|it| self.member_origin(it));
         let origins: Vec<_> = origins.collect();
@@ -58,7 +62,7 @@ impl Driver {
         Ok(())
     }
 
-    fn member_origin(&self, wanted: &BoundMember) -> MemberOrigin {
+    fn member_origin(&self, wanted: &MemberWithSockets) -> MemberOrigin {
         let mut members = self.members.iter();
         match members.find(|it| wanted.plan.is_same_router(&it.plan)) {
             Some(member) => MemberOrigin::Kept(member.id),

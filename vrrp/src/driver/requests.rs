@@ -15,7 +15,7 @@ const STALE_EPOCH_HOLD_TIME: Duration = Duration::from_secs(30);
 impl Driver {
     pub(super) fn handle_requests(&mut self, now: Instant) {
         let take = |flag: &AtomicBool| flag.swap(false, Ordering::AcqRel);
-        let seen = self.requests.seen_epoch();
+        let seen = self.requests.highest_recorded_epoch();
         if seen > self.seen_epoch {
             self.seen_epoch = seen;
             self.on_recorded_epoch(seen, now);
@@ -44,7 +44,7 @@ impl Driver {
         if let Some(interface) = self.requests.take_injected_fault() {
             self.inject_fault(interface, now);
         }
-        if take(&self.requests.recall) {
+        if take(&self.requests.role_back_requested) {
             self.dispatch(MachineEvent::Recall, now);
         }
         if take(&self.requests.announce) && self.is_advertising() {
@@ -67,7 +67,8 @@ impl Driver {
         let is_past = self.is_advertising()
             && seen > self.group.highest_epoch()
             && self.peer.is_none()
-            && (self.links.is_refused() || self.links.status().iter().all(|it| it.received == 0))
+            && (self.links.is_peer_port_unreachable()
+                || self.links.status().iter().all(|it| it.received == 0))
             && self
                 .past_epoch_at
                 .is_none_or(|at| now - at > STALE_EPOCH_HOLD_TIME);

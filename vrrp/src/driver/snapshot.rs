@@ -13,7 +13,7 @@ use crate::status::{GroupStatus, PeerStatus, Scheduling};
 
 const STATUS_INTERVAL: Duration = Duration::from_millis(100);
 /// How much later than its peer a node may evaluate the same tracked condition, or apply the commit that configures it.
-const CONDITION_DETECTION_SKEW: Duration = Duration::from_millis(1_500);
+const PEER_CONDITION_DETECTION_LAG: Duration = Duration::from_millis(1_500);
 
 /// Builds the status snapshot that is visible before the heartbeat thread runs, and on which later ones are based.
 pub(super) fn initial_status(
@@ -27,13 +27,13 @@ pub(super) fn initial_status(
         node: plan.node,
         state: group.state(),
         is_simulating_failure: false,
-        is_settling: false,
+        is_config_change_recent: false,
         ready_at: now + STATUS_INTERVAL,
         epoch: group.highest_epoch(),
         priority: plan.settings.priority,
         effective_priority: group.effective_priority().get(),
         penalty: 0,
-        detection_skew: Duration::ZERO,
+        peer_detection_lag: Duration::ZERO,
         preempt: plan.settings.preempt,
         interval: plan.settings.interval,
         heartbeat_interval: plan.heartbeat_interval(),
@@ -41,8 +41,8 @@ pub(super) fn initial_status(
         last_step_down_cause: None,
         last_handover: None,
         last_dual_active: None,
-        is_held_by_probes: false,
-        conflict_over_at: None,
+        is_takeover_blocked_by_probes: false,
+        dual_active_ended_at: None,
         transition_count: 0,
         peer: None,
         is_peer_alive: false,
@@ -73,24 +73,24 @@ impl Driver {
     fn snapshot(&self, now: Instant) -> GroupStatus {
         let members = self.members.iter().zip(self.group.routers());
         let members = members.map(|(member, (_, router))| member.status(router));
-        let neighbor_skew = self.neighbors.detection_skew();
+        let neighbor_skew = self.neighbors.peer_detection_lag();
         GroupStatus {
             is_simulating_failure: self.group.is_simulating_failure(),
-            is_settling: self.group.is_settling(),
-            ready_at: self.group.start_hold_ends()
+            is_config_change_recent: self.group.is_config_change_recent(),
+            ready_at: self.group.startup_hold_ends_at()
                 + self.plan.heartbeat_interval()
                 + STATUS_INTERVAL,
             penalty: self.group.total_penalty(),
-            detection_skew: match self.requests.penalty().lost {
+            peer_detection_lag: match self.requests.penalty().lost {
                 0 => neighbor_skew,
-                _ => neighbor_skew.max(CONDITION_DETECTION_SKEW),
+                _ => neighbor_skew.max(PEER_CONDITION_DETECTION_LAG),
             },
             last_transition: self.last_transition,
             last_step_down_cause: self.last_step_down_cause,
             last_handover: self.last_handover,
             last_dual_active: self.last_dual_active,
-            is_held_by_probes: self.group.is_held_by_probes(now),
-            conflict_over_at: self.conflict_over_at,
+            is_takeover_blocked_by_probes: self.group.is_takeover_blocked_by_probes(now),
+            dual_active_ended_at: self.conflict_over_at,
             transition_count: self.transition_count,
             peer: self.peer.map(|claim| PeerStatus {
                 node: claim.node,

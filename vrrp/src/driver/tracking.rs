@@ -25,7 +25,7 @@ impl Driver {
         let changes = self.neighbors.poll(&mut self.buffer, now);
         self.update_tracking_penalty(now);
         for change in changes {
-            if let Some((device, silence)) = change.router_timeout {
+            if let Some((device, silence)) = change.other_router_bfd_timeout {
                 let there = self.members.iter().filter(|it| it.device() == device);
                 for member in there.map(|member| member.id).collect::<Vec<_>>() {
                     self.dispatch(MachineEvent::RouterSilent(member, silence), now);

@@ -8,18 +8,18 @@ fn test_vrid() -> Vrid {
     Vrid::new(51).unwrap()
 }
 
-fn ipv4_framer(source: &str, addresses: &[&str], checksum: ChecksumForm) -> Framer {
+fn ipv4_codec(source: &str, addresses: &[&str], checksum: ChecksumForm) -> FrameCodec {
     let addresses = addresses.iter().map(|text| text.parse().unwrap()).collect();
     let source = source.parse().unwrap();
     let list = VirtualAddresses::V4 { source, addresses };
-    Framer::new((test_vrid(), VIRTUAL_MAC), source.into(), list, checksum)
+    FrameCodec::new((test_vrid(), VIRTUAL_MAC), source.into(), list, checksum)
 }
 
-fn ipv6_framer(source: &str, addresses: &[&str]) -> Framer {
+fn ipv6_codec(source: &str, addresses: &[&str]) -> FrameCodec {
     let addresses = addresses.iter().map(|text| text.parse().unwrap()).collect();
     let list = VirtualAddresses::V6 { addresses };
     let source = source.parse().unwrap();
-    Framer::new(
+    FrameCodec::new(
         (test_vrid(), VIRTUAL_MAC),
         source,
         list,
@@ -27,7 +27,7 @@ fn ipv6_framer(source: &str, addresses: &[&str]) -> Framer {
     )
 }
 
-fn advert_frame(framer: &Framer) -> Vec<u8> {
+fn advert_frame(framer: &FrameCodec) -> Vec<u8> {
     let mut frame = Vec::new();
     let priority = Priority::configured(120).unwrap();
     let interval = AdvertInterval::from_centiseconds(1).unwrap();
@@ -38,12 +38,12 @@ fn advert_frame(framer: &Framer) -> Vec<u8> {
 #[test]
 fn advert_built_by_one_node_is_parsed_by_the_other() {
     for checksum in [ChecksumForm::Message, ChecksumForm::PseudoHeader] {
-        let frame = advert_frame(&ipv4_framer(
+        let frame = advert_frame(&ipv4_codec(
             "192.0.2.11",
             &["192.0.2.1", "192.0.2.2"],
             checksum,
         ));
-        let peer = ipv4_framer(
+        let peer = ipv4_codec(
             "192.0.2.12",
             &["192.0.2.2", "192.0.2.1"],
             ChecksumForm::Message,
@@ -58,8 +58,8 @@ fn advert_built_by_one_node_is_parsed_by_the_other() {
         assert_eq!(received.checksum, checksum);
         assert!(received.same_addresses);
     }
-    let frame = advert_frame(&ipv6_framer("fe80::11", &["2001:db8::1"]));
-    let received = ipv6_framer("fe80::12", &["2001:db8::1"])
+    let frame = advert_frame(&ipv6_codec("fe80::11", &["2001:db8::1"]));
+    let received = ipv6_codec("fe80::12", &["2001:db8::1"])
         .parse(&frame)
         .unwrap();
     assert_eq!(
@@ -71,19 +71,19 @@ fn advert_built_by_one_node_is_parsed_by_the_other() {
 
 #[test]
 fn advert_with_a_different_address_list_is_accepted_and_flagged() {
-    let frame = advert_frame(&ipv4_framer(
+    let frame = advert_frame(&ipv4_codec(
         "192.0.2.11",
         &["192.0.2.1"],
         ChecksumForm::Message,
     ));
-    let peer = ipv4_framer("192.0.2.12", &["192.0.2.9"], ChecksumForm::Message);
+    let peer = ipv4_codec("192.0.2.12", &["192.0.2.9"], ChecksumForm::Message);
     assert!(!peer.parse(&frame).unwrap().same_addresses);
 }
 
 #[test]
 fn vrrpv2_advert_with_the_same_vrid_is_rejected_but_detected() {
     let three = ["192.0.2.1", "192.0.2.2", "192.0.2.3"];
-    let framer = ipv4_framer("192.0.2.11", &three, ChecksumForm::Message);
+    let framer = ipv4_codec("192.0.2.11", &three, ChecksumForm::Message);
     let mut frame = advert_frame(&framer);
     assert_eq!(framer.parse_version_two(&frame), None);
     // A version 2 message of the same length: one address, and eight bytes of unused authentication data.
@@ -105,10 +105,10 @@ fn vrrpv2_advert_with_the_same_vrid_is_rejected_but_detected() {
 
 #[test]
 fn own_truncated_and_corrupted_adverts_are_rejected() {
-    let framer = ipv4_framer("192.0.2.11", &["192.0.2.1"], ChecksumForm::Message);
+    let framer = ipv4_codec("192.0.2.11", &["192.0.2.1"], ChecksumForm::Message);
     let frame = advert_frame(&framer);
     assert_eq!(framer.parse(&frame), Err(Invalid::Own));
-    let peer = ipv4_framer("192.0.2.12", &["192.0.2.1"], ChecksumForm::Message);
+    let peer = ipv4_codec("192.0.2.12", &["192.0.2.1"], ChecksumForm::Message);
     for cut in 0..frame.len() {
         assert!(peer.parse(&frame[..cut]).is_err(), "{cut} bytes");
     }
@@ -119,13 +119,13 @@ fn own_truncated_and_corrupted_adverts_are_rejected() {
 
 #[test]
 fn an_ipv6_advert_begins_with_a_link_local_address() {
-    let framer = ipv6_framer("fe80::11", &["2001:db8::1", "fe80::1"]);
+    let framer = ipv6_codec("fe80::11", &["2001:db8::1", "fe80::1"]);
     assert_eq!(framer.addresses.len(), 2);
     let VirtualAddresses::V6 { addresses } = &framer.addresses else {
         panic!("not IPv6");
     };
     assert_eq!(addresses[0], "fe80::1".parse::<Ipv6Addr>().unwrap());
-    let derived = ipv6_framer("fe80::11", &["2001:db8::1"]);
+    let derived = ipv6_codec("fe80::11", &["2001:db8::1"]);
     assert_eq!(derived.addresses.len(), 2);
     let expected: Ipv6Addr = "fe80::5e00:233".parse().unwrap();
     assert_eq!(crate::virtual_link_local(Vrid::new(51).unwrap()), expected);
@@ -134,7 +134,7 @@ fn an_ipv6_advert_begins_with_a_link_local_address() {
 #[test]
 fn an_ipv4_announcement_is_a_broadcast_gratuitous_arp() {
     let mut frame = Vec::new();
-    let four = ipv4_framer(
+    let four = ipv4_codec(
         "192.0.2.11",
         &["192.0.2.1", "192.0.2.2"],
         ChecksumForm::Message,
@@ -149,15 +149,15 @@ fn an_ipv4_announcement_is_a_broadcast_gratuitous_arp() {
 fn adverts_and_announcements_are_sent_from_the_virtual_mac() {
     let mut frame = Vec::new();
     for framer in [
-        ipv4_framer("192.0.2.11", &["192.0.2.1"], ChecksumForm::Message),
-        ipv6_framer("fe80::11", &["2001:db8::1"]),
+        ipv4_codec("192.0.2.11", &["192.0.2.1"], ChecksumForm::Message),
+        ipv6_codec("fe80::11", &["2001:db8::1"]),
     ] {
         let (source, _) = ethernet::Header::parse(&advert_frame(&framer)).unwrap();
         framer.write_announcement(framer.addresses.virtual_addresses()[0], &mut frame);
         let (announced, _) = ethernet::Header::parse(&frame).unwrap();
         assert_eq!([source.src, announced.src], [VIRTUAL_MAC; 2]);
     }
-    let four = ipv4_framer("192.0.2.11", &["192.0.2.1"], ChecksumForm::Message);
+    let four = ipv4_codec("192.0.2.11", &["192.0.2.1"], ChecksumForm::Message);
     four.write_announcement(four.addresses.virtual_addresses()[0], &mut frame);
     let (_, packet) = ethernet::Header::parse(&frame).unwrap();
     assert_eq!(arp::Packet::parse(packet).unwrap().sender.mac, VIRTUAL_MAC);
@@ -166,8 +166,8 @@ fn adverts_and_announcements_are_sent_from_the_virtual_mac() {
 #[test]
 fn unicast_advert_is_accepted_only_by_its_addressee() {
     for form in [ChecksumForm::Message, ChecksumForm::PseudoHeader] {
-        let four = |source| ipv4_framer(source, &["192.0.2.1"], form);
-        let six = |source| ipv6_framer(source, &["2001:db8::1"]);
+        let four = |source| ipv4_codec(source, &["192.0.2.1"], form);
+        let six = |source| ipv6_codec(source, &["2001:db8::1"]);
         for (sender, receiver, to) in [
             (four("192.0.2.11"), four("192.0.2.12"), "192.0.2.13"),
             (six("fe80::11"), six("fe80::12"), "2001:db8::13"),

@@ -73,8 +73,8 @@ impl FailureDetector {
 /// The heartbeat progress and failure state of one HA link, in both directions.
 #[derive(Debug, Default)]
 struct LinkProgress {
-    inbound: DirectionProgress,
-    outbound: DirectionProgress,
+    inbound: OneWayHeartbeatProgress,
+    outbound: OneWayHeartbeatProgress,
     is_dead: bool,
     died_at: Instant,
     /// When the link last stalled for longer than the initial stall timeout.
@@ -105,7 +105,7 @@ impl LinkProgress {
 
 /// The progress of one direction of a link, as heartbeat timestamps on the sender's clock.
 #[derive(Debug, Default)]
-struct DirectionProgress {
+struct OneWayHeartbeatProgress {
     own: Option<Duration>,
     best: Option<Duration>,
     /// The newest heartbeat timestamp on any link at the time when this link last delivered one.
@@ -114,7 +114,7 @@ struct DirectionProgress {
     times_overtaken: u8,
 }
 
-impl DirectionProgress {
+impl OneWayHeartbeatProgress {
     /// Records the newest heartbeat timestamps of this link (`own`) and of all links (`best`), and returns for how long
     /// this link has lagged. A single missed heartbeat is ignored, because either node's thread may stall between two
     /// links.

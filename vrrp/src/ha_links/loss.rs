@@ -10,7 +10,7 @@ use crate::link::HeartbeatCounts;
 const LOSS_PERIOD: Duration = Duration::from_secs(10);
 
 /// The minimum number of heartbeats lost in short gaps for which a loss percentage is reported.
-const MIN_SCATTERED_LOSSES: u64 = 5;
+const MIN_SPORADIC_LOSSES: u64 = 5;
 
 /// Earlier heartbeat counters of an HA link, from which its recent loss is computed.
 #[derive(Debug, Default)]
@@ -42,11 +42,13 @@ impl RecentLoss {
     }
 
     /// The percentage of heartbeats lost while the link was up; 0 while too few were lost to be significant.
-    pub(super) fn scattered_percent(&self, arrivals: HeartbeatCounts) -> u8 {
+    pub(super) fn sporadic_loss_percent(&self, arrivals: HeartbeatCounts) -> u8 {
         let before = self.previous_period;
         let received = arrivals.received.saturating_sub(before.received);
-        let scattered = arrivals.scattered.saturating_sub(before.scattered);
-        if scattered < MIN_SCATTERED_LOSSES {
+        let scattered = arrivals
+            .lost_sporadically
+            .saturating_sub(before.lost_sporadically);
+        if scattered < MIN_SPORADIC_LOSSES {
             return 0;
         }
         u8::try_from(scattered * 100 / (received + scattered)).unwrap_or(100)
@@ -76,13 +78,13 @@ mod tests {
     }
 
     #[test]
-    fn scattered_loss_ignores_outages_and_very_few_losses() {
+    fn sporadic_loss_ignores_outages_and_very_few_losses() {
         let recent_loss = RecentLoss::default();
-        let percent = |received, lost, scattered| {
-            recent_loss.scattered_percent(HeartbeatCounts {
+        let percent = |received, lost, lost_sporadically| {
+            recent_loss.sporadic_loss_percent(HeartbeatCounts {
                 received,
                 lost,
-                scattered,
+                lost_sporadically,
             })
         };
         assert_eq!(percent(100, 100, 0), 0);

@@ -22,7 +22,7 @@ pub(super) struct HaLink {
     port: PeerSocket,
     pub(super) tracker: LinkTracker,
     /// Pings the peer's kernel. `None` if no raw socket is available; a stalled peer process then counts as dead.
-    pinger: Option<KernelPinger>,
+    pinger: Option<PeerPinger>,
     sent: u64,
     send_errors: u64,
     /// Whether the last heartbeat could not be sent, which has been logged.
@@ -43,7 +43,7 @@ pub(super) struct HaLink {
 /// echo reply without that error therefore shows that the process exists, and briefly extends the timeout; a dead
 /// machine sends no reply.
 #[derive(Debug)]
-struct KernelPinger {
+struct PeerPinger {
     port: PeerSocket,
     echo: EchoCodec,
     sequence: u16,
@@ -68,7 +68,7 @@ impl HaLink {
                 local: plan.local,
                 cause,
             })?,
-            pinger: KernelPinger::open(plan, boot),
+            pinger: PeerPinger::open(plan, boot),
             plan: plan.clone(),
             tracker: LinkTracker::new(boot),
             sent: 0,
@@ -200,7 +200,7 @@ impl HaLink {
             up_transitions: self.up_transitions,
             is_bidirectional: self.tracker.is_bidirectional(),
             rtt: self.tracker.rtt(),
-            round_trips: self.tracker.round_trips(),
+            rtt_histogram: self.tracker.rtt_histogram(),
             clock_ahead_us: self.tracker.clock_ahead_us(),
             sent: self.sent,
             send_errors: self.send_errors,
@@ -212,13 +212,13 @@ impl HaLink {
             } else {
                 1.0
             },
-            scattered_loss_percent: self.recent_loss.scattered_percent(arrivals),
-            rejected_datagrams: self.rejected_datagrams + self.tracker.replayed(),
+            sporadic_loss_percent: self.recent_loss.sporadic_loss_percent(arrivals),
+            rejected_datagrams: self.rejected_datagrams + self.tracker.replayed_count(),
         }
     }
 }
 
-impl KernelPinger {
+impl PeerPinger {
     fn open(link: &LinkPlan, boot: u64) -> Option<Self> {
         match PeerSocket::open_icmp(link) {
             Ok(port) => Some(Self {

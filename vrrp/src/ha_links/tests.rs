@@ -3,7 +3,7 @@
 use std::net::{SocketAddr, UdpSocket};
 
 use types::{Epoch, PeerState};
-use wire::PairKey;
+use wire::SharedHmacKey;
 use wire::vrrp::ChecksumForm;
 
 use super::*;
@@ -33,7 +33,7 @@ fn loopback_link() -> (UdpSocket, HaLinks) {
             device: None,
         }],
         heartbeat_interval: Some(HEARTBEAT_INTERVAL),
-        heartbeat_key: PairKey::default(),
+        heartbeat_key: SharedHmacKey::default(),
         cluster: "west".to_owned(),
         initial_epoch: Epoch::default(),
         start_hold: Duration::ZERO,
@@ -43,8 +43,8 @@ fn loopback_link() -> (UdpSocket, HaLinks) {
     (remote, links)
 }
 
-fn backup_claim(node: u8) -> PeerClaim {
-    PeerClaim {
+fn backup_claim(node: u8) -> HeartbeatState {
+    HeartbeatState {
         node: NodeId(node),
         state: PeerState::Backup,
         epoch: Epoch::default(),
@@ -74,7 +74,7 @@ fn accepts_heartbeat(
         node: claim.node,
         state: claim.state,
         priority: claim.priority.get(),
-        penalty: claim.lost,
+        priority_penalty: claim.lost,
         switchover_reason: claim.parting,
         epoch: claim.epoch,
         interval: HEARTBEAT_INTERVAL,
@@ -88,7 +88,7 @@ fn accepts_heartbeat(
     links.codec.encode(&datagram, &mut bytes);
     remote.send_to(&bytes, to).unwrap();
     let next = links.read_next(0, &mut [0; 1024], Instant::from_nanos(1));
-    matches!(next, LinkRead::Heartbeat(fresh) if fresh.claim.node == claim.node)
+    matches!(next, HeartbeatReadResult::Heartbeat(fresh) if fresh.claim.node == claim.node)
 }
 
 #[test]

@@ -16,7 +16,7 @@ fn peer_heartbeat(incarnation: u64, sequence: u64, echo: Option<Echo>) -> Heartb
         node: NodeId(2),
         state: PeerState::Active,
         priority: 100,
-        penalty: 0,
+        priority_penalty: 0,
         switchover_reason: None,
         epoch: Epoch::NONE,
         interval: HEARTBEAT_INTERVAL,
@@ -49,9 +49,9 @@ fn late_thread_extends_the_link_timeout_by_one_interval_only_once() {
     let mut link = LinkTracker::new(OWN_BOOT);
     link.accept(&peer_heartbeat(9, 1, None), at_ms(100))
         .unwrap();
-    link.allow_for_lateness(at_ms(200));
+    link.compensate_for_late_wakeup(at_ms(200));
     assert!(link.check_timeout(at_ms(204)));
-    link.allow_for_lateness(at_ms(204));
+    link.compensate_for_late_wakeup(at_ms(204));
     assert!(!link.check_timeout(at_ms(205)));
 }
 
@@ -62,10 +62,10 @@ fn replayed_heartbeat_does_not_keep_the_link_up() {
         .unwrap();
     for (boot, sequence) in [(9, 5), (9, 4), (8, 6)] {
         let old = peer_heartbeat(boot, sequence, None);
-        assert_eq!(link.accept(&old, at_ms(110)), Err(Replayed));
+        assert_eq!(link.accept(&old, at_ms(110)), Err(ReplayedHeartbeat));
     }
     assert!(!link.check_timeout(at_ms(115)));
-    assert_eq!(link.replayed(), 3);
+    assert_eq!(link.replayed_count(), 3);
     // A new incarnation restarts the sequence numbers.
     link.accept(&peer_heartbeat(10, 1, None), at_ms(120))
         .unwrap();
@@ -81,15 +81,15 @@ fn peer_with_a_clock_set_back_is_accepted_only_with_a_fresh_echo() {
         Some(Echo {
             incarnation,
             sent_at_ns: sent_at.as_nanos(),
-            held_ns: 0,
+            echo_delay_ns: 0,
         })
     };
     let stale = peer_heartbeat(3, 1, echo(OWN_BOOT, at_ms(100)));
-    assert_eq!(link.accept(&stale, at_ms(9_000)), Err(Replayed));
+    assert_eq!(link.accept(&stale, at_ms(9_000)), Err(ReplayedHeartbeat));
     let not_ours = peer_heartbeat(3, 1, echo(OWN_BOOT - 1, at_ms(8_999)));
-    assert_eq!(link.accept(&not_ours, at_ms(9_000)), Err(Replayed));
+    assert_eq!(link.accept(&not_ours, at_ms(9_000)), Err(ReplayedHeartbeat));
     let future = peer_heartbeat(3, 1, echo(OWN_BOOT, at_ms(9_001)));
-    assert_eq!(link.accept(&future, at_ms(9_000)), Err(Replayed));
+    assert_eq!(link.accept(&future, at_ms(9_000)), Err(ReplayedHeartbeat));
     link.accept(
         &peer_heartbeat(3, 1, echo(OWN_BOOT, at_ms(8_999))),
         at_ms(9_000),
@@ -106,10 +106,10 @@ fn high_latency_link_is_bidirectional_and_its_rtt_is_measured() {
         let echo = Echo {
             incarnation: OWN_BOOT,
             sent_at_ns: now.as_nanos() - 84_000_000,
-            held_ns: 4_000_000,
+            echo_delay_ns: 4_000_000,
         };
         let delayed = peer_heartbeat(9, sequence, Some(echo));
-        assert_eq!(link.accept(&delayed, now), Ok(Freshness::Proven));
+        assert_eq!(link.accept(&delayed, now), Ok(FreshnessProof::Proven));
     }
     assert!(link.is_bidirectional());
     assert_eq!(link.rtt(), Some(Duration::from_millis(80)));
@@ -121,14 +121,14 @@ fn rtt_excludes_the_time_that_the_peer_held_the_echo() {
     let echo = Echo {
         incarnation: OWN_BOOT,
         sent_at_ns: at_ms(100).as_nanos(),
-        held_ns: 4_000_000,
+        echo_delay_ns: 4_000_000,
     };
     link.accept(&peer_heartbeat(9, 1, Some(echo)), at_ms(105))
         .unwrap();
     assert_eq!(link.rtt(), Some(Duration::from_millis(1)));
     let given_back = link.echo(at_ms(107)).unwrap();
     assert_eq!((given_back.incarnation, given_back.sent_at_ns), (9, 1_000));
-    assert_eq!(given_back.held_ns, 2_000_000);
+    assert_eq!(given_back.echo_delay_ns, 2_000_000);
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn peer_clock_offset_is_measured_from_a_heartbeat_with_an_echo() {
     let echo = Echo {
         incarnation: OWN_BOOT,
         sent_at_ns: at_ms(98).as_nanos(),
-        held_ns: 0,
+        echo_delay_ns: 0,
     };
     let datagram = |sequence, echo| HeartbeatFields {
         sent_at_ns: at_ms(79).as_nanos(),
@@ -200,7 +200,7 @@ fn peer_clock_offset_is_measured_from_a_heartbeat_with_an_echo() {
 fn a_stalled_peer_is_tolerated_only_while_its_kernel_answers() {
     for (answers_until, silent_at) in [(0, 15), (100, 115), (9_000, 3_000)] {
         let mut link = LinkTracker::new(OWN_BOOT);
-        link.tolerate_stalls(Duration::from_millis(500));
+        link.tolerate_peer_stalls(Duration::from_millis(500));
         link.accept(&peer_heartbeat(9, 1, None), at_ms(0)).unwrap();
         let found = (0..9_000).find(|&ms| {
             if link.next_ping_at().is_some_and(|due| due <= at_ms(ms)) {

@@ -11,7 +11,7 @@ use wire::presence::{self, HttpProbe};
 
 use crate::filter::Filter;
 use crate::plan::NeighborPlan;
-use crate::socket::{Device, FramePort};
+use crate::socket::{Device, PacketSocketPair};
 
 /// The HTTP status codes of a healthy server: success or redirection (RFC 9110 §15).
 const HEALTHY_HTTP_STATUS: Range<u16> = 200..400;
@@ -22,9 +22,9 @@ pub(super) struct ProbeSockets {
     pub(super) device: Device,
     pub(super) source: IpAddr,
     /// The socket for ARP replies or neighbour advertisements from the on-link neighbour.
-    link_layer_port: FramePort,
+    link_layer_port: PacketSocketPair,
     /// The socket for echo or TCP replies, if a remote host or a service is tracked.
-    replies: Option<FramePort>,
+    replies: Option<PacketSocketPair>,
     http_probe: Option<HttpProbe>,
     /// The random start of the probes' sequence numbers, so that replies cannot be forged off-path.
     sequence_base: u64,
@@ -43,7 +43,8 @@ impl ProbeSockets {
     pub(super) fn open(plan: &NeighborPlan) -> Option<Self> {
         let device = plan.resolved_device?;
         let link_layer_port =
-            FramePort::open(device, &Filter::neighbor_replies(plan.on_link_address())).ok()?;
+            PacketSocketPair::open(device, &Filter::neighbor_replies(plan.on_link_address()))
+                .ok()?;
         // A unicast solicitation needs a source address to be answered (RFC 4861 §7.1.1).
         let source = match plan.source {
             IpAddr::V6(address) if address.is_unspecified() => device.mac.link_local().into(),
@@ -54,7 +55,7 @@ impl ProbeSockets {
             (None, Some(_)) => Some(Filter::echo_replies(plan.address)),
             (None, None) => None,
         };
-        let replies = replies.map(|filter| FramePort::open(device, &filter));
+        let replies = replies.map(|filter| PacketSocketPair::open(device, &filter));
         let page = plan.tcp_port.zip(plan.http_path.as_ref());
         Some(Self {
             http_probe: page
@@ -129,7 +130,7 @@ impl ProbeSockets {
         let number = self.sequence_base.wrapping_add(number);
         if let Some(page) = &mut self.http_probe {
             page.abort(frame);
-            page.expect_connection(number);
+            page.expect_syn_ack_of_probe(number);
             send_if_nonempty(replies, frame);
         }
         let (sender, host) = ((self.device.mac, self.source), (mac, plan.address));
@@ -144,12 +145,12 @@ impl ProbeSockets {
 
     pub(super) fn poll_fds(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         let ports = std::iter::once(&self.link_layer_port).chain(&self.replies);
-        ports.map(FramePort::poll_fd)
+        ports.map(PacketSocketPair::poll_fd)
     }
 }
 
 /// Sends `frame` unless it is empty. Errors are ignored: the probe goes unanswered, or the host's connection times out.
-fn send_if_nonempty(port: &FramePort, frame: &[u8]) {
+fn send_if_nonempty(port: &PacketSocketPair, frame: &[u8]) {
     if !frame.is_empty() {
         let _unsent = port.send(frame);
     }

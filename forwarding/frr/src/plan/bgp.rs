@@ -3,7 +3,7 @@
 use config::valid::{Bgp, BgpNeighbor, RestartMode};
 
 use super::route_map::{OWN_AS_PATH_LIST, RouteMap};
-use super::{PlanInputs, Stanza, source_name};
+use super::{PlanInputs, Stanza, route_source_keyword};
 
 const RESTART_CMD: &str = "bgp graceful-restart";
 
@@ -129,7 +129,7 @@ fn address_family_lines(bgp: &Bgp, is_v6: bool, maps: &mut Vec<Stanza>) -> Vec<S
     let networks = bgp.networks.iter();
     let networks = networks.filter(|it| it.addr().is_ipv6() == is_v6);
     let sources = bgp.redistribute.iter().map(|it| {
-        let source = source_name(it.source, is_v6);
+        let source = route_source_keyword(it.source, is_v6);
         // Always name a route-map, even without a policy, because bgpd keeps the old one when a command names none.
         let map = RouteMap::for_route_source(it.policy.as_deref(), is_v6, bgp.local_as)
             .append_definition(source, maps);

@@ -7,11 +7,11 @@ use config::valid::{
 };
 
 use super::route_map::RouteMap;
-use super::{PlanInputs, Stanza, frr_device_name, source_name};
+use super::{PlanInputs, Stanza, frr_device_name, route_source_keyword};
 
 /// A link on which an OSPF graceful restart is announced by Grace-LSAs.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct RestartLink {
+pub(crate) struct GracefulRestartLink {
     pub(crate) router_id: Ipv4Addr,
     pub(crate) interface: OspfInterface,
     pub(crate) source: IpAddr,
@@ -39,7 +39,7 @@ pub(super) fn ospf_config(inputs: PlanInputs<'_>, ospf: &Ospf) -> Vec<Stanza> {
     router.push("log-adjacency-changes".to_owned());
     let (mut text, is_v6) = (Vec::new(), ospf.version == OspfVersion::V3);
     let sources = ospf.redistribute.iter().map(|it| {
-        let source = source_name(it.source, is_v6);
+        let source = route_source_keyword(it.source, is_v6);
         let line = Stanza::line(format!("redistribute {source}"));
         let Some(policy) = &it.policy else {
             return line;
@@ -91,7 +91,10 @@ fn restarts_gracefully(inputs: PlanInputs<'_>, ospf: &Ospf) -> bool {
         && (ospf.version == OspfVersion::V2 || inputs.version.major >= 9)
 }
 
-pub(super) fn restart_links(inputs: PlanInputs<'_>, ospf: &Ospf) -> Vec<RestartLink> {
+pub(super) fn graceful_restart_links(
+    inputs: PlanInputs<'_>,
+    ospf: &Ospf,
+) -> Vec<GracefulRestartLink> {
     let is_source = |address: &IpAddr| match address {
         IpAddr::V4(_) => ospf.version == OspfVersion::V2,
         IpAddr::V6(ip) => ospf.version == OspfVersion::V3 && ip.is_unicast_link_local(),
@@ -104,7 +107,7 @@ pub(super) fn restart_links(inputs: PlanInputs<'_>, ospf: &Ospf) -> Vec<RestartL
         let punts = punts.filter(|it| it.giid == interface.giid);
         let addresses = punts.flat_map(|it| &it.addresses);
         let sources = addresses.map(ipnet::IpNet::addr).filter(is_source);
-        links.extend(sources.map(|source| RestartLink {
+        links.extend(sources.map(|source| GracefulRestartLink {
             router_id: inputs.protocols.router_id,
             interface: interface.clone(),
             source,

@@ -66,7 +66,7 @@ impl<'a> RouteMap<'a> {
             policy: neighbor.outbound.as_deref(),
             default_match: Some(format!("match as-path {OWN_AS_PATH_LIST}")),
             role_attributes: if inputs.is_standby {
-                bgp.standby
+                bgp.standby_attributes
             } else {
                 Attributes::default()
             },

@@ -72,7 +72,7 @@ impl Nat {
             return is_unused.then_some(()).ok_or(DropReason::NatConflict);
         };
         let linger = self.settings.linger;
-        address.reclaim(kind, now, linger, super::RECLAIM_LIMIT_WHEN_EXHAUSTED);
+        address.reclaim_expired_ports(kind, now, linger, super::RECLAIM_LIMIT_WHEN_EXHAUSTED);
         let space = address.port_space(kind);
         let has_port = space.free_ports() > 0
             || space.has_sessions_of(key.src)
@@ -156,7 +156,7 @@ impl ExternalAddress {
     /// The inside endpoint, other than the source of `key`, that already shares `port` for the same destination.
     fn conflicting_endpoint(&self, key: &FlowKey, port: u16) -> Option<Endpoint> {
         let reply = self.reply_key(key, port);
-        let inside = self.directory.shared_flows.inside_of(&reply);
+        let inside = self.directory.shared_flows.inside_endpoint(&reply);
         inside.filter(|inside| *inside != key.src)
     }
 

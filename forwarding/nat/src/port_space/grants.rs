@@ -26,7 +26,7 @@ impl GrantedBlocks {
     }
 
     /// Records whether `block` has free even and odd ports, from its bitmap `free`.
-    pub(super) fn update_masks(&mut self, block: PortBlock, free: &PortBitmap) {
+    pub(super) fn update_free_block_masks(&mut self, block: PortBlock, free: &PortBitmap) {
         let (is_granted, bit) = (self.has(block), block.mask_bit());
         let updated = |mask: u128, parity| {
             if is_granted && free.has_free(parity) {

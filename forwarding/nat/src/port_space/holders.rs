@@ -46,7 +46,7 @@ impl PortHolders {
         ports.holders.get_mut(usize::from(offset))?.as_mut()
     }
 
-    pub(super) fn inside_of(&self, port: u16) -> Option<Endpoint> {
+    pub(super) fn inside_endpoint(&self, port: u16) -> Option<Endpoint> {
         self.get(port).map(|holder| holder.inside)
     }
 

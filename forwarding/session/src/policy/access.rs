@@ -40,8 +40,8 @@ impl Access {
     /// The access rules of `service` with their display names, in order of precedence and with the default last.
     pub(super) fn labelled_rules(&self, service: &Name) -> Vec<RuleLabel> {
         let rules = self.rules.iter();
-        let rules = rules.map(|it| RuleLabel::of_access(service, it));
-        let default = RuleLabel::of_source(service, self.default_allows, "by default");
+        let rules = rules.map(|it| RuleLabel::from_access_rule(service, it));
+        let default = RuleLabel::from_source_text(service, self.default_allows, "by default");
         rules.chain([default]).collect()
     }
 
@@ -51,7 +51,7 @@ impl Access {
     }
 
     /// Whether the rule at `position` allows access. The position after the last rule is the default.
-    pub fn allows(&self, position: usize) -> bool {
+    pub fn is_allow_rule(&self, position: usize) -> bool {
         let rule = self.rules.get(position);
         rule.map_or(self.default_allows, |it| it.allow)
     }
@@ -72,8 +72,8 @@ impl Access {
     }
 
     /// Whether the sender may use the service.
-    pub fn admits(&self, tenant: Option<&Name>, source: IpAddr) -> bool {
-        self.allows(self.first_match_index(tenant, source))
+    pub fn allows_sender(&self, tenant: Option<&Name>, source: IpAddr) -> bool {
+        self.is_allow_rule(self.first_match_index(tenant, source))
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use types::DropReason;
 
 use super::flow_match::{Flow, FlowMatch};
-use super::ranges::protocol_keys;
+use super::ranges::protocol_key_range;
 use super::rate_limit::RateLimit;
 use super::rule::RuleLabel;
 use super::rule_index::RuleIndex;
@@ -104,8 +104,8 @@ impl Firewall {
     }
 
     /// Whether some rule allows `flow` for at least one pair of ports. For non-first fragments, which have no ports.
-    pub fn may_allow(&self, flow: &Flow<'_>) -> bool {
-        let protocol = protocol_keys(flow.key.protocol);
+    pub fn allows_some_ports(&self, flow: &Flow<'_>) -> bool {
+        let protocol = protocol_key_range(flow.key.protocol);
         self.rules.iter().any(|rule| {
             let transports = &rule.conditions.transport.include;
             rule.action == Action::Allow

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use ipnet::IpNet;
 use types::{Giid, Name, Protocol};
 
-use super::ranges::{RangeSet, protocol_keys, transport_key};
+use super::ranges::{RangeSet, protocol_key_range, transport_key};
 use super::routes::RouteSet;
 
 /// The configuration from which a `Policy` is compiled.
@@ -88,9 +88,9 @@ impl Transport {
             }
             Protocol::ICMP | Protocol::ICMPV6 => [Protocol::ICMP, Protocol::ICMPV6]
                 .into_iter()
-                .map(protocol_keys)
+                .map(protocol_key_range)
                 .collect(),
-            other => protocol_keys(other).into(),
+            other => protocol_key_range(other).into(),
         }
     }
 

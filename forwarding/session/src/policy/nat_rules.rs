@@ -111,7 +111,7 @@ impl NatRules {
     }
 
     /// Whether `interface` answers ARP or neighbour solicitations for the NAT address `address`.
-    pub fn is_proxied(&self, interface: Giid, address: IpAddr) -> bool {
+    pub fn has_proxy_arp_for(&self, interface: Giid, address: IpAddr) -> bool {
         self.interface(interface).is_some_and(|it| {
             let prefixes = &it.proxied_prefixes;
             let at = prefixes.partition_point(|net| net.broadcast() < address);
@@ -125,13 +125,13 @@ impl NatRules {
     }
 
     /// The 1:1 mapping of a public address.
-    pub fn mapping_of(&self, address: IpAddr) -> Option<&StaticMapping> {
+    pub fn mapping_for_public_address(&self, address: IpAddr) -> Option<&StaticMapping> {
         self.by_public.get_lpm(&address.into()).map(|(_, it)| it)
     }
 
     /// The inside interface and address to which 1:1 NAT maps the public `address`.
     pub fn to_inside_address(&self, address: IpAddr) -> Option<(Giid, IpAddr)> {
-        let mapping = self.mapping_of(address)?;
+        let mapping = self.mapping_for_public_address(address)?;
         let local = with_host_bits(mapping.inside_prefix, to_bits(address));
         Some((mapping.inside_interface, local))
     }

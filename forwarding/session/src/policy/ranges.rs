@@ -32,11 +32,11 @@ pub const fn address_from_key(key: u128) -> IpAddr {
 /// The number that represents a protocol and destination port in a [`RangeSet`]. Only TCP and UDP have ports.
 pub fn transport_key(protocol: Protocol, port: u16) -> u128 {
     let has_port = matches!(protocol, Protocol::TCP | Protocol::UDP);
-    protocol_keys(protocol).0 | u128::from(if has_port { port } else { 0 })
+    protocol_key_range(protocol).0 | u128::from(if has_port { port } else { 0 })
 }
 
 /// The range of numbers that represents a protocol with all its ports in a `RangeSet`.
-pub fn protocol_keys(Protocol(number): Protocol) -> Range {
+pub fn protocol_key_range(Protocol(number): Protocol) -> Range {
     let first = u128::from(number) << 16;
     (first, first | 0xffff)
 }
@@ -93,7 +93,7 @@ impl RangeSet {
 
     /// Whether the sets have a common member.
     pub fn intersects(&self, other: &Self) -> bool {
-        let (few, many) = self.shorter_and_longer(other);
+        let (few, many) = self.ordered_by_range_count(other);
         few.0.iter().any(|it| many.intersects_range(*it))
     }
 
@@ -106,7 +106,7 @@ impl RangeSet {
     /// The members of both sets.
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
-        let (few, many) = self.shorter_and_longer(other);
+        let (few, many) = self.ordered_by_range_count(other);
         let within = |&(first, last): &Range| {
             let at = many.0.partition_point(|(_, end)| *end < first);
             let rest = many.0.get(at..).unwrap_or_default().iter();
@@ -134,7 +134,7 @@ impl RangeSet {
         Self(gaps)
     }
 
-    const fn shorter_and_longer<'a>(&'a self, other: &'a Self) -> (&'a Self, &'a Self) {
+    const fn ordered_by_range_count<'a>(&'a self, other: &'a Self) -> (&'a Self, &'a Self) {
         if self.0.len() <= other.0.len() {
             (self, other)
         } else {

@@ -17,17 +17,17 @@ pub struct RuleLabel {
 }
 
 impl RuleLabel {
-    pub(super) fn of_access(service: &Name, rule: &AccessRule) -> Self {
+    pub(super) fn from_access_rule(service: &Name, rule: &AccessRule) -> Self {
         let source = match (&rule.tenant, rule.prefix) {
             (Some(tenant), Some(prefix)) => format!("{tenant}@{prefix}"),
             (Some(tenant), None) => tenant.to_string(),
             (None, Some(prefix)) => prefix.to_string(),
             (None, None) => "any".to_owned(),
         };
-        Self::of_source(service, rule.allow, &source)
+        Self::from_source_text(service, rule.allow, &source)
     }
 
-    pub(super) fn of_source(service: &Name, allows: bool, source: &str) -> Self {
+    pub(super) fn from_source_text(service: &Name, allows: bool, source: &str) -> Self {
         let text = format!("{} {source}", if allows { "allow" } else { "deny" });
         Self::new(service.as_str(), text, allows)
     }

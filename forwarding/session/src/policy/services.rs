@@ -157,7 +157,7 @@ impl Services {
     }
 
     /// The size minus one of the port range of the port forward that matches `protocol` and `to`, if any.
-    pub(crate) fn port_forward_width(&self, protocol: Protocol, to: Endpoint) -> Option<u16> {
+    pub(crate) fn port_forward_range_width(&self, protocol: Protocol, to: Endpoint) -> Option<u16> {
         let find = || self.best_candidate(to.ip, protocol, to.port);
         let found = self.has_port_forwards.then(find)??;
         let transport = found.transport.as_ref();

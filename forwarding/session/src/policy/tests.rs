@@ -148,7 +148,7 @@ fn most_specific_access_rule_decides() {
         (Some("othercorp"), "198.51.100.1", false),
     ] {
         let tenant = tenant.map(Name::from);
-        let admitted = access.admits(tenant.as_ref(), source.parse().unwrap());
+        let admitted = access.allows_sender(tenant.as_ref(), source.parse().unwrap());
         assert_eq!(admitted, expected, "{tenant:?} at {source}");
     }
 }
@@ -161,13 +161,13 @@ fn deny_wins_between_equal_rules_and_a_wildcard_rule_comes_last() {
     ];
     let corp = Name::from("corp");
     let source = "192.0.2.1".parse().unwrap();
-    assert!(!access::Access::new(both, Scope::Public).admits(Some(&corp), source));
+    assert!(!access::Access::new(both, Scope::Public).allows_sender(Some(&corp), source));
     let all = vec![
         access_rule(None, None, false),
         access_rule(Some("corp"), None, true),
     ];
     let access = access::Access::new(all, Scope::Public);
-    assert!(access.admits(Some(&corp), source) && !access.admits(None, source));
+    assert!(access.allows_sender(Some(&corp), source) && !access.allows_sender(None, source));
 }
 
 /// Checks that a service's denial is final, so that it cannot be bypassed through a wider service.

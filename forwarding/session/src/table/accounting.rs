@@ -59,7 +59,7 @@ impl Accounting {
     }
 
     /// The breakdown entry in which `session` is counted, created if necessary.
-    pub(super) fn account_for(&mut self, session: &Session) -> &mut BreakdownEntry {
+    pub(super) fn breakdown_entry_for(&mut self, session: &Session) -> &mut BreakdownEntry {
         let (service, tenant) = (session.service(), session.tenant());
         let protocol = session.original_key().protocol;
         let [ingress, egress] =
@@ -83,14 +83,14 @@ impl Accounting {
     }
 
     pub(super) fn add(&mut self, session: &Session) {
-        self.account_for(session).breakdown.sessions += 1;
+        self.breakdown_entry_for(session).breakdown.sessions += 1;
         if let Some(path) = initiator_waypoints(session) {
             *self.initiated.entry(path).or_default() += 1;
         }
     }
 
     pub(super) fn remove(&mut self, session: &Session) {
-        let breakdown = &mut self.account_for(session).breakdown;
+        let breakdown = &mut self.breakdown_entry_for(session).breakdown;
         breakdown.sessions = breakdown.sessions.saturating_sub(1);
         let path = initiator_waypoints(session);
         if let Some(count) = path.and_then(|it| self.initiated.get_mut(&it)) {
@@ -100,7 +100,7 @@ impl Accounting {
 
     pub(super) fn add_traffic(&mut self, session: &Session, traffic: Traffic) {
         if traffic != Traffic::default() {
-            self.account_for(session).scanned.add(traffic);
+            self.breakdown_entry_for(session).scanned.add(traffic);
         }
     }
 
@@ -128,7 +128,7 @@ fn initiator_waypoints(session: &Session) -> Option<(IpAddr, IpAddr)> {
 
 impl SessionTable {
     /// The number of SVR sessions that this router has initiated from the waypoint address `own` to `peer`.
-    pub fn initiated_count(&self, (own, peer): (IpAddr, IpAddr)) -> usize {
+    pub fn initiated_svr_session_count(&self, (own, peer): (IpAddr, IpAddr)) -> usize {
         let count = self.accounting.initiated.get(&(own, peer));
         count.copied().unwrap_or(0)
     }

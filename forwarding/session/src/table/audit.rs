@@ -18,7 +18,7 @@ pub struct AuditEntry {
     /// The session's ID.
     pub id: SessionId,
     /// The epoch and version of the session's latest record.
-    pub rank: (Epoch, u32),
+    pub epoch_and_version: (Epoch, u32),
 }
 
 /// A difference in one session between the local table and the state committed in Raft, which is to be repaired.
@@ -27,7 +27,7 @@ pub struct Repair {
     /// The session's ID.
     pub id: SessionId,
     /// The epoch and version in this table at the time of the comparison; `None` if the session was absent.
-    pub local_rank: Option<(Epoch, u32)>,
+    pub local_version: Option<(Epoch, u32)>,
     /// The session's record as committed in Raft; `None` if there is none.
     pub committed: Option<SessionRecord>,
 }
@@ -67,10 +67,14 @@ impl SessionTable {
             let Some(session) = self.sessions.get(index) else {
                 continue;
             };
-            let (id, rank) = (session.id(), session.epoch_and_version());
-            let is_published = rank.0 != Epoch::NONE && !self.changes.is_pending(index);
+            let (id, epoch_and_version) = (session.id(), session.epoch_and_version());
+            let is_published =
+                epoch_and_version.0 != Epoch::NONE && !self.changes.is_pending(index);
             if is_published && shards.contains_session(id) {
-                out.push(AuditEntry { id, rank });
+                out.push(AuditEntry {
+                    id,
+                    epoch_and_version,
+                });
             }
         }
         (until < slot_count).then_some(until)
@@ -89,7 +93,10 @@ impl SessionTable {
         let held = session.map(Session::epoch_and_version);
         let waits = index.is_some_and(|Slot(index)| self.changes.is_pending(index));
         let committed = repair.committed.as_ref();
-        if held != repair.local_rank || waits || held == committed.map(SessionRecord::rank) {
+        if held != repair.local_version
+            || waits
+            || held == committed.map(SessionRecord::epoch_and_version)
+        {
             return RepairOutcome::Outdated;
         }
         if self.owns(repair.id) {
@@ -135,8 +142,9 @@ impl SessionTable {
         now: Instant,
         gone: &mut Vec<SessionRecord>,
     ) -> RepairOutcome {
-        let is_older =
-            |it: &Session, record: &SessionRecord| it.epoch_and_version() < record.rank();
+        let is_older = |it: &Session, record: &SessionRecord| {
+            it.epoch_and_version() < record.epoch_and_version()
+        };
         match (index, committed) {
             (None, None) => RepairOutcome::Outdated,
             (Some(slot), Some(record)) if self.get(slot).is_some_and(|it| is_older(it, record)) => {

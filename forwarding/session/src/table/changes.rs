@@ -96,7 +96,7 @@ impl ChangeQueue {
     }
 
     /// Queues an offer to transfer a session to another redundancy group, unless it is queued already.
-    pub(super) fn queue_offer(&mut self, record: SessionRecord) {
+    pub(super) fn queue_transfer_offer(&mut self, record: SessionRecord) {
         if self.offers.len() < MAX_TRANSFER_OFFERS
             && self.offers.iter().all(|it| it.id != record.id)
         {
@@ -161,7 +161,7 @@ impl SessionTable {
         {
             if let Some(session) = self.sessions.get_mut(index) {
                 let old = session.fingerprint();
-                if session.apply_stamp(stamps[session.id().group()]) {
+                if session.apply_owner_stamp(stamps[session.id().group()]) {
                     self.digest.remove(session.id(), old);
                     self.digest.add(session.id(), session.fingerprint());
                     out.push(SessionChange::Put(session.record()));

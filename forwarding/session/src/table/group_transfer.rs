@@ -34,13 +34,13 @@ impl SessionTable {
         let Some(session) = self.get(hit.slot) else {
             return;
         };
-        let crossed = session.volume(hit.direction);
+        let crossed = session.traffic_counts(hit.direction);
         let is_known = session.epoch_and_version().0 != Epoch::NONE && session.is_offloadable();
         if !(crossed.packets.is_multiple_of(CHECK_INTERVAL_PACKETS) && is_known) {
             return;
         }
         // A session that moves back returns to a node that has forwarded it before.
-        let goes_back = !session.id().group_moves().is_multiple_of(2);
+        let goes_back = !session.id().group_move_count().is_multiple_of(2);
         if !(goes_back || peer_can_send(session.hop(hit.direction).interface)) {
             return;
         }
@@ -48,19 +48,20 @@ impl SessionTable {
             Direction::Forward => Direction::Reverse,
             Direction::Reverse => Direction::Forward,
         };
-        let mut direct = session.volume(other);
+        let mut direct = session.traffic_counts(other);
         direct.add(offloaded(session, other));
-        let successor = session.id().moved_to(group);
+        let successor = session.id().moved_to_group(group);
         let is_cheaper = fabric_cost(crossed) / MIN_COST_RATIO > fabric_cost(direct);
         if let Some(id) = successor.filter(|_| is_cheaper) {
-            self.changes.queue_offer(as_offer(id, session.record()));
+            self.changes
+                .queue_transfer_offer(into_transfer_offer(id, session.record()));
         }
     }
 }
 
 /// Builds a further transfer offer for the session `former`, which continues as `successor`, if its TCP connection has
 /// started to close since the first offer. The successor's owner has not seen the close.
-pub(super) fn close_state_offer(
+pub(super) fn transfer_offer_for_tcp_close(
     former: &SessionRecord,
     successor: &SessionRecord,
 ) -> Option<SessionRecord> {
@@ -71,15 +72,15 @@ pub(super) fn close_state_offer(
     let is_missed = closes
         && successor.tcp == Some(TcpState::Established)
         && former.id.is_same_flow(successor.id);
-    let id = successor.id.moved_to(successor.id.group());
+    let id = successor.id.moved_to_group(successor.id.group());
     let id = id.filter(|_| is_missed)?;
-    Some(as_offer(id, former.clone()))
+    Some(into_transfer_offer(id, former.clone()))
 }
 
-fn as_offer(id: SessionId, record: SessionRecord) -> SessionRecord {
+fn into_transfer_offer(id: SessionId, record: SessionRecord) -> SessionRecord {
     SessionRecord {
         id,
-        epoch: Epoch::SESSION_OFFER,
+        epoch: Epoch::GROUP_TRANSFER_OFFER,
         version: 1,
         ..record
     }

@@ -41,7 +41,7 @@ impl SessionTable {
         }
         let known = self.find(change.id());
         let session = known.and_then(|slot| self.get(slot));
-        if session.is_some_and(|it| it.epoch_and_version() >= change.rank()) {
+        if session.is_some_and(|it| it.epoch_and_version() >= change.epoch_and_version()) {
             return InstallOutcome::Stale;
         }
         match (change, known) {
@@ -61,7 +61,7 @@ impl SessionTable {
     /// or the session has ended and must not reappear. On standby the log is authoritative, even for this node's
     /// earlier changes.
     pub(super) fn is_own_change(&self, change: &SessionChange) -> bool {
-        let (epoch, _) = change.rank();
+        let (epoch, _) = change.epoch_and_version();
         self.ownership(change.id()).epoch == Some(epoch)
     }
 
@@ -78,8 +78,8 @@ impl SessionTable {
         let outranked = held().any(|holder| self.wins_key_conflict(holder, record));
         let owns = self.owns(record.id);
         // An offer applies only to the owner of its group, and only while the session exists.
-        let is_void =
-            record.is_offer() && !(owns && held().any(|it| it.id().is_same_flow(record.id)));
+        let is_void = record.is_group_transfer_offer()
+            && !(owns && held().any(|it| it.id().is_same_flow(record.id)));
         if outranked || is_void || owns && self.tombstones.is_obsolete(record) {
             if owns {
                 // No other node would publish the removal of this session.
@@ -97,14 +97,14 @@ impl SessionTable {
             };
             if let Some(ended) = ended.as_ref().filter(must_publish_removal) {
                 self.changes.queue_removal(ended);
-                if let Some(offer) = group_transfer::close_state_offer(ended, record) {
-                    self.changes.queue_offer(offer);
+                if let Some(offer) = group_transfer::transfer_offer_for_tcp_close(ended, record) {
+                    self.changes.queue_transfer_offer(offer);
                 }
             }
             // It is no collision if the same flow only gets a new ID.
             let is_another = |ended: &SessionRecord| ended.original_key() != record.original_key();
             self.nat_collisions += u64::from(ended.as_ref().is_some_and(is_another));
-            self.transfers_in += u64::from(ended.is_some() && record.is_offer());
+            self.transfers_in += u64::from(ended.is_some() && record.is_group_transfer_offer());
             gone.extend(ended);
         }
         if self.sessions.len() >= self.limits.max_sessions {
@@ -135,7 +135,7 @@ impl SessionTable {
     fn wins_key_conflict(&self, holder: &Session, record: &SessionRecord) -> bool {
         if holder.id().is_same_flow(record.id) {
             // Both nodes may have made an offer at once.
-            let age = |id: SessionId| (id.group_moves(), id.group());
+            let age = |id: SessionId| (id.group_move_count(), id.group());
             return age(holder.id()) > age(record.id);
         }
         match holder.id().group().cmp(&record.id.group()) {

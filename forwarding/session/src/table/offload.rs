@@ -87,7 +87,7 @@ impl SessionTable {
         let Some(session) = self.sessions.get_mut(hit.slot.0) else {
             return false;
         };
-        let packets = session.volume(hit.direction).packets;
+        let packets = session.traffic_counts(hit.direction).packets;
         let known = session.offloaded.for_direction(hit.direction) == generation_tag(generation);
         let again = packets.is_power_of_two() || packets.is_multiple_of(RECHECK_INTERVAL_PACKETS);
         let due = packets >= MIN_PACKETS_TO_OFFLOAD && (!known || again);

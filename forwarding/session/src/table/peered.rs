@@ -4,7 +4,7 @@
 //! metadata is being exchanged.
 
 use svr::session_handshake::{Event, HandshakeOutput, State};
-use svr::{Cipher, DuplicationSequence, MetadataHandshake};
+use svr::{Cipher, DuplicateSequenceNumbers, MetadataHandshake};
 use types::peering::WaypointPair;
 use types::{Direction, FlowKey, Instant, SvrRole, SvrSessionInfo};
 
@@ -18,7 +18,7 @@ pub struct SvrSession {
     /// The metadata handshake, which is local to this node.
     pub handshake: MetadataHandshake,
     /// The sequence numbers for packet duplication, allocated on first use.
-    duplication_sequence: Option<Box<DuplicationSequence>>,
+    duplication_sequence: Option<Box<DuplicateSequenceNumbers>>,
     /// The payload encryption state, allocated on first use.
     pub(super) cipher: Option<Box<Cipher>>,
 }
@@ -50,13 +50,13 @@ impl Session {
     /// Whether packets of this direction are sent to the SVR peer.
     pub fn goes_to_peer(&self, direction: Direction) -> bool {
         let peered = self.svr_state();
-        peered.is_some_and(|it| it.peering.end.to_peer() == direction)
+        peered.is_some_and(|it| it.peering.end.direction_to_peer() == direction)
     }
 
     /// The session's waypoints (the addresses and ports used between the SVR routers) as this router sees them;
     /// `end` is this router's role in the session.
     pub fn waypoints(&self, end: SvrRole) -> WaypointPair {
-        WaypointPair::from_inbound_key(&self.key(end.from_peer()))
+        WaypointPair::from_inbound_key(&self.key(end.direction_from_peer()))
     }
 
     /// Whether both SVR routers have established the session, so that a session context sent now is not part of the
@@ -114,7 +114,7 @@ impl SessionTable {
     }
 
     /// A session's sequence numbers for packet duplication, created on first use.
-    pub fn duplication_sequence(&mut self, slot: Slot) -> Option<&mut DuplicationSequence> {
+    pub fn duplication_sequence(&mut self, slot: Slot) -> Option<&mut DuplicateSequenceNumbers> {
         let peered = self.sessions.get_mut(slot.0)?.svr_state.as_mut()?;
         Some(peered.duplication_sequence.get_or_insert_default())
     }
@@ -153,9 +153,9 @@ impl SessionTable {
         let Some((session, peering)) = found else {
             return false;
         };
-        let direction = peering.end.from_peer();
+        let direction = peering.end.direction_from_peer();
         let old = session.key(direction);
-        let new = view.inbound_key(peering.transport());
+        let new = view.inbound_key(peering.tunnel_protocol());
         if old == new && session.hops() == hops {
             return true;
         }

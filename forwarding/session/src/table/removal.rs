@@ -10,7 +10,7 @@ impl SessionTable {
     /// Ends a session at once, and publishes its removal. Returns its record, for the release of its NAT mapping.
     pub fn remove(&mut self, slot: Slot) -> Option<SessionRecord> {
         let session = self.sessions.get(slot.0)?;
-        self.accounting.account_for(session).breakdown.ended += 1;
+        self.accounting.breakdown_entry_for(session).breakdown.ended += 1;
         let record = self.remove_unpublished(slot.0)?;
         self.changes.queue_removal(&record);
         self.tombstones.insert(&record);

@@ -83,7 +83,7 @@ impl Session {
     pub(super) fn open(new: NewSession, now: Instant) -> Self {
         let record = SessionRecord {
             id: new.id,
-            // `apply_stamp` sets the owner, epoch and version when the session is first published.
+            // `apply_owner_stamp` sets the owner, epoch and version when the session is first published.
             owner: NodeId(0),
             epoch: Epoch::NONE,
             version: 0,
@@ -188,7 +188,7 @@ impl Session {
     }
 
     /// Whether the session is established, and data packets in either direction leave its state unchanged.
-    pub fn is_steady(&self) -> bool {
+    pub fn is_established_and_offloadable(&self) -> bool {
         self.established && self.is_offloadable()
     }
 
@@ -260,7 +260,7 @@ impl Session {
     }
 
     /// Packet and byte counters of `direction`. Fast path traffic is included only up to the flow's last eviction.
-    pub const fn volume(&self, direction: Direction) -> TrafficCounts {
+    pub const fn traffic_counts(&self, direction: Direction) -> TrafficCounts {
         match direction {
             Direction::Forward => self.forward_volume,
             Direction::Reverse => self.reverse_volume,
@@ -395,7 +395,7 @@ impl Session {
 
     /// Sets the owner and epoch from `stamp`, and advances the version. Returns `false` and changes nothing if the
     /// record already has a higher epoch.
-    pub(super) fn apply_stamp(&mut self, stamp: OwnerStamp) -> bool {
+    pub(super) fn apply_owner_stamp(&mut self, stamp: OwnerStamp) -> bool {
         if self.epoch > stamp.epoch {
             return false;
         }

@@ -134,7 +134,10 @@ fn take_changes(table: &mut SessionTable, stamp: OwnerStamp) -> Vec<SessionChang
 }
 
 fn epochs_and_versions(changes: &[SessionChange]) -> Vec<(Epoch, u32)> {
-    changes.iter().map(SessionChange::rank).collect()
+    changes
+        .iter()
+        .map(SessionChange::epoch_and_version)
+        .collect()
 }
 
 fn expire_all_due(table: &mut SessionTable, now: Instant) -> Vec<SessionRecord> {

@@ -70,7 +70,7 @@ impl CounterSnapshot {
 
     /// The traffic that the table counted for the ending `session` since its last scan.
     pub(super) fn final_traffic(mut self, session: &Session) -> Traffic {
-        self.update_and_diff(BOTH_DIRECTIONS.map(|direction| session.volume(direction)))
+        self.update_and_diff(BOTH_DIRECTIONS.map(|direction| session.traffic_counts(direction)))
     }
 }
 
@@ -170,7 +170,7 @@ impl SessionTable {
         };
         let mut snapshot = self.traffic_scan.take_snapshot(index);
         let traffic = snapshot.update_and_diff(BOTH_DIRECTIONS.map(|direction| {
-            let mut volume = session.volume(direction);
+            let mut volume = session.traffic_counts(direction);
             if session.is_offloaded(direction) {
                 volume.add(offload_volume(session, direction));
             }

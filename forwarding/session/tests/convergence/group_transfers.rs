@@ -44,7 +44,7 @@ impl CommittedLog {
             if self
                 .newest
                 .get(&change.id())
-                .is_none_or(|it| it.rank() < change.rank())
+                .is_none_or(|it| it.epoch_and_version() < change.epoch_and_version())
             {
                 self.newest.insert(change.id(), change.clone());
                 self.log.push(change);

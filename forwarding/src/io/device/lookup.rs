@@ -13,7 +13,7 @@ use super::Device;
 use super::ethtool::ifr_name;
 
 /// Opens a socket for requests about the device `name`.
-fn socket_for(name: &str) -> io::Result<Socket> {
+fn open_ioctl_socket(name: &str) -> io::Result<Socket> {
     // For an unknown name the kernel would block while it tries to load a module.
     if !Path::new("/proc/sys/net/ipv4/conf").join(name).exists() {
         return Err(io::ErrorKind::NotFound.into());
@@ -39,7 +39,7 @@ fn ifreq_ioctl(
 
 /// The lower 16 bits of a device's flags.
 pub(super) fn interface_flags(name: &str) -> io::Result<InterfaceFlags> {
-    let reply = ifreq_ioctl(&socket_for(name)?, name, libc::SIOCGIFFLAGS)?;
+    let reply = ifreq_ioctl(&open_ioctl_socket(name)?, name, libc::SIOCGIFFLAGS)?;
     // SAFETY: the kernel has filled in the flags.
     let bits = unsafe { reply.ifru_flags }.cast_unsigned();
     Ok(InterfaceFlags::from_bits_truncate(bits.into()))
@@ -47,7 +47,7 @@ pub(super) fn interface_flags(name: &str) -> io::Result<InterfaceFlags> {
 
 /// Looks up a device's index, MAC address and MTU. The MAC address is zero if the device is not Ethernet.
 pub(super) fn query_device(name: &str) -> io::Result<Device> {
-    let socket = socket_for(name)?;
+    let socket = open_ioctl_socket(name)?;
     let ifindex = if_nametoindex(name)?;
     let ioctl = |code| ifreq_ioctl(&socket, name, code);
     // SAFETY: the kernel has filled in the address.

@@ -79,7 +79,9 @@ impl SettingsReconciler {
     /// interface, it is first disabled when that enters service.
     fn must_disable_ip_stack(&self, device: &str) -> bool {
         if closed::is_ip_stack_disabled(device) {
-            return INHERITED_SYSCTLS.iter().any(|it| it.differs_on(device));
+            return INHERITED_SYSCTLS
+                .iter()
+                .any(|it| it.needs_change_on_device(device));
         }
         self.disabled_devices.iter().any(|it| it == device)
             && lookup::query_device(device).is_ok()

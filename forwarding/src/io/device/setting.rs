@@ -47,7 +47,8 @@ pub(crate) const XDP_SETTINGS: [Setting; 3] = [HARDWARE_GRO, TAG_STRIPPING, SERV
 
 /// Whether `device` removes VLAN tags before XDP runs.
 pub(crate) fn strips_tags(device: &str) -> bool {
-    TAG_STRIPPING.differs_on(device) || SERVICE_TAG_STRIPPING.differs_on(device)
+    TAG_STRIPPING.needs_change_on_device(device)
+        || SERVICE_TAG_STRIPPING.needs_change_on_device(device)
 }
 
 impl Setting {
@@ -74,7 +75,7 @@ impl Setting {
     }
 
     /// Whether `device` has this setting, with another value than the required one.
-    pub(super) fn differs_on(self, device: &str) -> bool {
+    pub(super) fn needs_change_on_device(self, device: &str) -> bool {
         let value = self.read(device);
         value.is_ok_and(|it| it != self.required_value())
     }

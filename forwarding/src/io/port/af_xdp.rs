@@ -75,7 +75,8 @@ impl Port for AfXdpPort {
 
     fn take_kernel_drops(&mut self) -> u64 {
         let receivers = self.receivers.iter_mut();
-        receivers.map(Receiver::take_missed).sum::<u64>() + self.inner.take_kernel_drops()
+        receivers.map(Receiver::take_kernel_drop_count).sum::<u64>()
+            + self.inner.take_kernel_drops()
     }
 
     fn join_fanout(&mut self, fanout: Fanout) -> io::Result<()> {

@@ -127,7 +127,7 @@ impl PacketSocket {
     pub(super) fn accept_mac(&self, mac: MacAddr) -> io::Result<()> {
         let kind = if mac == MacAddr::ALL_MULTICAST {
             libc::PACKET_MR_ALLMULTI
-        } else if mac.is_group() {
+        } else if mac.is_multicast_or_broadcast() {
             libc::PACKET_MR_MULTICAST
         } else {
             libc::PACKET_MR_UNICAST
@@ -227,7 +227,7 @@ impl PacketSocket {
             )
         };
         let Ok(count) = usize::try_from(count) else {
-            return frames_lost_by(io::Error::last_os_error());
+            return lost_frame_count(io::Error::last_os_error());
         };
         for header in headers.iter().take(count) {
             let whole = header.msg_hdr.msg_flags & libc::MSG_TRUNC == 0;
@@ -317,7 +317,7 @@ impl AsFd for PacketSocket {
 }
 
 /// The number of frames that a receive `error` stands for, or the error itself if it is unexpected.
-fn frames_lost_by(error: io::Error) -> io::Result<u64> {
+fn lost_frame_count(error: io::Error) -> io::Result<u64> {
     match error.raw_os_error() {
         // No frame is pending, or the device went down. `poll` reports when there is more.
         Some(libc::EAGAIN | libc::EINTR | libc::ENETDOWN) => Ok(0),

@@ -88,7 +88,7 @@ impl VnetHeader {
     }
 
     /// Encodes `offload` for the peer node: the same header, but big-endian.
-    pub(crate) fn for_peer(offload: Offload) -> [u8; Self::LEN] {
+    pub(crate) fn encode_for_peer(offload: Offload) -> [u8; Self::LEN] {
         let header = match offload {
             Offload::None => Self::default(),
             Offload::ChecksumMissing => Self {
@@ -100,8 +100,8 @@ impl VnetHeader {
         header.byte_swapped().to_bytes()
     }
 
-    /// Decodes a header that the peer encoded with [`VnetHeader::for_peer`].
-    pub(crate) const fn from_peer(bytes: [u8; Self::LEN]) -> Self {
+    /// Decodes a header that the peer encoded with [`VnetHeader::encode_for_peer`].
+    pub(crate) const fn decode_from_peer(bytes: [u8; Self::LEN]) -> Self {
         Self::from_bytes(bytes).byte_swapped()
     }
 
@@ -184,8 +184,8 @@ mod tests {
         let sent = VnetHeader::for_transmit(large);
         assert_eq!(VnetHeader::from_bytes(sent.to_bytes()).offload(), large);
         for offload in [Offload::None, Offload::ChecksumMissing, large] {
-            let bytes = VnetHeader::for_peer(offload);
-            assert_eq!(VnetHeader::from_peer(bytes).offload(), offload);
+            let bytes = VnetHeader::encode_for_peer(offload);
+            assert_eq!(VnetHeader::decode_from_peer(bytes).offload(), offload);
         }
     }
 

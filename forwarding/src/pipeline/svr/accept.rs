@@ -37,7 +37,7 @@ struct PeerSession {
 impl<O: Outbox> Pipeline<'_, O> {
     /// Finds, moves or opens the session that the context in a peer's `metadata` describes. Returns `None` if the
     /// packet was queued under overload.
-    pub(super) fn accept_context(
+    pub(super) fn accept_session_context(
         &mut self,
         (interface, packet): (&Interface, &Packet<'_>),
         metadata: &VerifiedMetadata<'_>,
@@ -46,7 +46,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let described = self.parse_peer_session(metadata)?;
         let identity = |it: &SvrSessionInfo| (it.uuid, it.end, it.context, it.encrypted);
         let wanted = identity(&described.peering);
-        let is_same = |slot: &Slot| self.peering(*slot).map(identity) == Some(wanted);
+        let is_same = |slot: &Slot| self.svr_session_info(*slot).map(identity) == Some(wanted);
         let by_context = || self.find_by_context(metadata).filter(is_same);
         if let Some(slot) = matched.filter(is_same).or_else(by_context) {
             self.resend_context_if_outdated(slot, packet, metadata, &described);
@@ -68,13 +68,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         let slot = opened.inspect_err(|_| self.record_setup(protocol, false))?;
         // An earlier instance of the session may already have delivered packets that were sent before this context.
         if let Some(cipher) = slot.and_then(|it| self.state.table.cipher(it)) {
-            cipher.refuse_until(metadata.stamp());
+            cipher.set_replay_cutoff(metadata.stamp());
         }
         if let Some(slot) = slot.filter(|_| metadata.claims_established()) {
             metadata.path.count(PathCounter::SessionRebuilt);
             let session = self.state.table.get(slot);
             let idle = session.map(|it| it.idle_timeout().as_secs());
-            if metadata.attributes.remaining_s.map(u64::from) > idle {
+            if metadata.attributes.remaining_idle_s.map(u64::from) > idle {
                 self.state.table.presume_established(slot, self.env.now);
             }
         }
@@ -100,7 +100,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         metadata: &VerifiedMetadata<'_>,
     ) -> Result<PeerSession, DropReason> {
         // Otherwise an eavesdropper could replay a first packet to open its session from another address.
-        if !metadata.path.leads_to(metadata.key.src.ip) {
+        if !metadata.path.has_remote_address(metadata.key.src.ip) {
             return Err(DropReason::UnknownPeer);
         }
         let parts = || {
@@ -111,12 +111,15 @@ impl<O: Outbox> Pipeline<'_, O> {
                 peer: metadata.path.plan.peer.clone(),
                 uuid: metadata.attributes.uuid?,
                 context,
-                moves: metadata.attributes.waypoint_moves.unwrap_or_default(),
+                moves: metadata
+                    .attributes
+                    .endpoint_change_count
+                    .unwrap_or_default(),
                 remote: Some(metadata.remote_state(end)?),
                 duplicate_path: metadata.duplicate_path(),
                 encrypted: metadata.attributes.encrypted,
             };
-            let arriving = waypoints.inbound_key(peering.transport());
+            let arriving = waypoints.inbound_key(peering.tunnel_protocol());
             let is_echo = |protocol| context.protocol == protocol;
             let is_carried = matches!(context.protocol, Protocol::TCP | Protocol::UDP)
                 || is_echo(if context.src.ip.is_ipv4() {
@@ -130,13 +133,13 @@ impl<O: Outbox> Pipeline<'_, O> {
                 && waypoints.own.ip.is_ipv4() == context.src.ip.is_ipv4()
                 && WaypointPort::new(waypoints.responder_port(end)).map(WaypointPort::hash_bucket)
                     == Some(HashBucket::of(&context))
-                && WaypointPort::of_arriving(&arriving).map(WaypointPort::get)
+                && WaypointPort::of_arriving_packet(&arriving).map(WaypointPort::get)
                     == metadata.header.responder_port;
 
             fits.then_some((peering, waypoints, arriving))
         };
         let (peering, waypoints, arriving) = parts().ok_or(DropReason::MetadataMalformed)?;
-        let hop = self.hop_on(metadata.path, &arriving.reversed());
+        let hop = self.next_hop_on_path(metadata.path, &arriving.reversed());
         Ok(PeerSession {
             peering,
             waypoints,
@@ -158,7 +161,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         });
         if let Some(numbers) =
             tcp_numbers(&packet.ip).filter(|_| is_behind && !metadata.is_out_of_band())
-            && self.may_request(&described.peering.peer, &described.peering.context)
+            && self.may_request_metadata(&described.peering.peer, &described.peering.context)
             && let route = self.in_band_route(slot, numbers.reversed())
             && let Some((path, route)) = self.path_of(slot).zip(route)
         {
@@ -190,7 +193,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if peering.end == SvrRole::Initiator || !metadata.is_newest_for(session) {
             return Err(DropReason::MetadataStale);
         }
-        self.free_waypoints(described, metadata, Some(slot))?;
+        self.end_session_on_waypoints(described, metadata, Some(slot))?;
         let table = &mut self.state.table;
         if !table.set_waypoints(slot, described.waypoints, hops, self.env.now) {
             return Err(DropReason::WaypointConflict);
@@ -229,9 +232,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         self.check_limits(&context)?;
         let source = self.responder_source(metadata, &context, external)?;
         let reverse = reply_key(&context, source);
-        let first = first_segment(metadata, packet, &context)?;
+        let first = initial_tcp_segment(metadata, packet, &context)?;
         let holder = self.state.table.lookup(&reverse);
-        let holder = holder.and_then(|hit| self.peering(hit.slot));
+        let holder = holder.and_then(|hit| self.svr_session_info(hit.slot));
         let has_same_context = holder.is_some_and(|it| it.context == context);
         let permitted = if has_same_context || metadata.claims_established() {
             Ok(())
@@ -271,7 +274,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if checked == Err(DropReason::MidFlowTcp)
             && matches!(verdict.enforcement, TransportEnforcement::Reset)
         {
-            self.reset_encrypted(packet, metadata, verdict.service);
+            self.send_encrypted_reset(packet, metadata, verdict.service);
         }
         checked
     }
@@ -322,7 +325,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::MartianSource);
         }
         let env = self.env;
-        let decision = env.decider().decide_peered(from, context, None);
+        let decision = env.decider().decide_svr_flow(from, context, None);
         let (verdict, delivery) = decision.map_err(|refusal| {
             let reason = env.record_refusal(from, context, refusal);
             env.log_drop(from, context, reason);
@@ -379,7 +382,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 // The peer has opened the same flow from its end, or does not have this router's session.
                 if let Some(path) = self.path_of(hit.slot)
                     && path.plan.peer == described.peering.peer
-                    && self.may_request(&path.plan.peer, key)
+                    && self.may_request_metadata(&path.plan.peer, key)
                     && let Some(route) = self.out_of_band_route(path)
                 {
                     self.send_metadata((hit.slot, path), MetadataMessage::Context, &route);
@@ -388,7 +391,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             self.end_session(hit.slot, Ending::Replaced);
         }
-        self.free_waypoints(described, metadata, None)
+        self.end_session_on_waypoints(described, metadata, None)
     }
 
     fn is_superseded_by(
@@ -417,13 +420,14 @@ impl<O: Outbox> Pipeline<'_, O> {
             (SvrRole::Initiator, SvrRole::Initiator) => false,
             (SvrRole::Initiator, SvrRole::Responder) => {
                 local.remote.is_none()
-                    && (metadata.claims_established() || remote.peer < self.peers().plan.name)
+                    && (metadata.claims_established()
+                        || remote.peer < self.peers().plan.peering_name)
             }
         }
     }
 
     /// Ends an older session that occupies the waypoints of `described`, since the peer no longer has it.
-    fn free_waypoints(
+    fn end_session_on_waypoints(
         &mut self,
         described: &PeerSession,
         metadata: &VerifiedMetadata<'_>,
@@ -447,7 +451,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 }
 
 /// The TCP segment type that sets the initial state of a new session; `None` for other protocols.
-fn first_segment(
+fn initial_tcp_segment(
     metadata: &VerifiedMetadata<'_>,
     packet: &Packet<'_>,
     context: &FlowKey,

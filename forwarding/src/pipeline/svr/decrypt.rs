@@ -7,7 +7,7 @@ use core::ops::Range;
 use std::net::IpAddr;
 
 use session::table::SessionMatch;
-use svr::session_handshake::{Event, MessageStamp};
+use svr::session_handshake::{Event, MessageTimestamp};
 use types::{Direction, DropReason, FlowKey, Hop, SvrSessionInfo};
 use wire::icmp::ErrorCause;
 use wire::packet::parse;
@@ -84,8 +84,8 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Outcome, DropReason> {
         let slot = to.hit.slot;
         let secrets = self.service_secrets(slot)?;
-        let horizon = MessageStamp {
-            peer_process_seen_at: to.path.state.peer_process_seen_at,
+        let horizon = MessageTimestamp {
+            peer_process_seen_at: to.path.state.peer_process_first_seen_at,
             sent_us: self.replay_horizon_us(to.path),
         };
         frame.clear();
@@ -94,7 +94,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let opened = cipher.decrypt(secrets, horizon, sealed, frame);
         let is_duplicated = |it: &SvrSessionInfo| it.duplicate_path.is_some();
         if opened == Err(DropReason::PayloadReplayed)
-            && self.peering(slot).is_some_and(is_duplicated)
+            && self.svr_session_info(slot).is_some_and(is_duplicated)
         {
             to.path.count(PathCounter::DuplicateEliminated);
             return Ok(Outcome::Consumed);
@@ -164,7 +164,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         build::icmp_error_allowed(packet.frame, &packet.ip).ok()?;
         let egress = self.env.topology.by_giid(to.hop.interface)?;
         let source = egress.source_for(to.egress_key.dst.ip)?.ip;
-        self.state.may_send_error(self.env).then_some(())?;
+        self.state.may_send_icmp_error(self.env).then_some(())?;
         let mut error = Vec::new();
         build::icmp_error(&mut error, packet.frame, &packet.ip, cause, source).ok()?;
         self.encrypt_local_frame(to.hit.slot, &error).ok()

@@ -4,11 +4,11 @@
 use core::ops::Range;
 
 use session::table::{SessionMatch, Slot};
-use svr::session_handshake::{MessageStamp, MetadataMessage};
+use svr::session_handshake::{MessageTimestamp, MetadataMessage};
 use svr::{PathPreference, Resiliency};
 use types::peering::PathId;
 use types::{DropReason, FlowKey, Hop, Protocol};
-use wire::svr::{Capabilities, TcpNumbers};
+use wire::svr::{Capabilities, TcpSeqAck};
 
 use super::encapsulate::is_single_packet;
 use super::send::PacketRoute;
@@ -83,7 +83,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
         let may_go =
             session.goes_to_peer(hit.direction) && packet.ip.ttl > 1 && is_single_packet(packet);
-        let numbers = TcpNumbers::default();
+        let numbers = TcpSeqAck::default();
         if !may_go || !hop.is_unrouted() && self.in_band_route(hit.slot, numbers).is_some() {
             return Ok(false);
         }
@@ -121,7 +121,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         &mut self,
         packet: &mut Packet<'_>,
         hit: SessionMatch,
-        (number, stamp): (u64, MessageStamp),
+        (number, stamp): (u64, MessageTimestamp),
         data: Range<usize>,
     ) -> Result<Outcome, DropReason> {
         let sequence = self.state.table.duplication_sequence(hit.slot);

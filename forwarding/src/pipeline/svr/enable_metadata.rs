@@ -29,12 +29,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         let header = Header {
             control: Some(ControlType::EnableMetadata),
-            responder_port: WaypointPort::of_arriving(key).map(WaypointPort::get),
-            tcp_numbers: (key.protocol == Protocol::TCP).then_some(route.tcp_numbers),
+            responder_port: WaypointPort::of_arriving_packet(key).map(WaypointPort::get),
+            tcp_seq_ack: (key.protocol == Protocol::TCP).then_some(route.tcp_numbers),
             ..Header::default()
         };
         let attributes = Attributes {
-            sender_view: Some(WaypointPair::from_inbound_key(key)),
+            endpoints_seen_by_sender: Some(WaypointPair::from_inbound_key(key)),
             ..Attributes::default()
         };
         svr.payload_buffer.clear();
@@ -53,10 +53,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         event: Event,
     ) -> bool {
         let matches_session = |(_, it): (&Session, &SvrSessionInfo)| {
-            let is_tcp = it.transport() == Protocol::TCP;
+            let is_tcp = it.tunnel_protocol() == Protocol::TCP;
             it.remote
-                .is_none_or(|far| Some(far.view) == metadata.attributes.sender_view)
-                && metadata.header.tcp_numbers.is_some() == is_tcp
+                .is_none_or(|far| Some(far.view) == metadata.attributes.endpoints_seen_by_sender)
+                && metadata.header.tcp_seq_ack.is_some() == is_tcp
         };
         (event, metadata.attributes.uuid) == (Event::EnableMetadata, None)
             && !self.peer_session(slot).is_some_and(matches_session)
@@ -77,7 +77,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if self.peers().is_recovery_enabled()
             && self.peer_session(slot).is_some_and(may_match)
             && let Some(route) = PacketRoute::reply_to(packet.ingress, &packet.ip)
-            && self.may_request(&metadata.path.plan.peer, &metadata.key)
+            && self.may_request_metadata(&metadata.path.plan.peer, &metadata.key)
         {
             self.send_metadata((slot, metadata.path), MetadataMessage::Context, &route);
         }

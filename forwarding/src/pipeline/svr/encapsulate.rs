@@ -6,7 +6,7 @@ use svr::session_handshake::{Event, MetadataMessage};
 use types::{Direction, DropReason, FlowKey, Protocol};
 use wire::build::{TcpHeaderSource, rebuild_frame};
 use wire::icmp::{self, ErrorCause};
-use wire::svr::{EMPTY_METADATA, Header, TcpNumbers, has_cookie};
+use wire::svr::{EMPTY_METADATA, Header, TcpSeqAck, has_cookie};
 use wire::{Payload, ipv6, udp};
 
 use super::send::{PacketRoute, SIGNED_METADATA_TTL, tcp_numbers};
@@ -320,7 +320,7 @@ pub(super) fn egress_route(
             dst_mac: dst,
             src_mac: src,
             key,
-            tcp_numbers: TcpNumbers::default(),
+            tcp_numbers: TcpSeqAck::default(),
             tos: packet.ip.tos,
         }),
         EgressMode::Hairpin(_) | EgressMode::AwaitingNeighbor => Err(DropReason::NoRoute),

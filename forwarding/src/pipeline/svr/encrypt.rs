@@ -9,7 +9,7 @@ use types::{DropReason, Name, SvrRole};
 use wire::build::{self, FrameParts, TcpHeaderSource, rebuild_frame};
 use wire::icmp::{ErrorCause, ErrorKind};
 use wire::svr::payload::{ENCRYPTION_OVERHEAD, Secret};
-use wire::svr::{ControlType, Header, TcpNumbers};
+use wire::svr::{ControlType, Header, TcpSeqAck};
 use wire::{Payload, ethernet, ipv4, ipv6, rewrite, udp};
 
 use super::encapsulate::{egress_route, segment_size};
@@ -78,7 +78,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let only_copy = self.duplicate_path_of(slot).is_some()
             && packet.ip.ttl > 1
             && packet.ip.ip_len() + ENCRYPTION_OVERHEAD <= MAX_DUPLICATED_LEN
-            && (hop.is_unrouted() || self.in_band_route(slot, TcpNumbers::default()).is_none());
+            && (hop.is_unrouted() || self.in_band_route(slot, TcpSeqAck::default()).is_none());
         if !only_copy {
             let mode = self.resolve_egress(packet, hop, leaving.dst.ip)?;
             if matches!(mode, EgressMode::AwaitingNeighbor) {
@@ -119,7 +119,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
                 });
                 let header = Header {
                     control: Some(ControlType::KeepAlive),
-                    tcp_numbers: tcp_numbers(&packet.ip).filter(|_| is_new),
+                    tcp_seq_ack: tcp_numbers(&packet.ip).filter(|_| is_new),
                     ..Header::default()
                 };
                 self.build_payload((hit.slot, path), MetadataMessage::Context, header, &[])?;
@@ -156,7 +156,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let (header, all) = ip.split_l4(packet.frame);
         let mut data_offset = 0;
         for data in all.chunks(segment_size(packet, all)) {
-            let segment = TcpHeaderSource::Original {
+            let tcp_header = TcpHeaderSource::Original {
                 header,
                 data_offset,
                 is_last: data_offset + data.len() == all.len(),
@@ -167,7 +167,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
                 key,
                 tos: ip.tos,
                 ttl: ip.ttl - 1,
-                segment,
+                tcp_header,
                 data,
             };
             rebuild_frame(buffer, &piece).ok_or(DropReason::Malformed)?;
@@ -183,7 +183,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         slot: Slot,
         frame: &[u8],
     ) -> Result<(), DropReason> {
-        let primary = self.in_band_route(slot, TcpNumbers::default());
+        let primary = self.in_band_route(slot, TcpSeqAck::default());
         let route = EncryptedRoute {
             slot,
             primary,
@@ -239,7 +239,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 
     /// Sends an encrypted TCP RST in reply to a peer's metadata about an encrypted connection that has no session here.
-    pub(super) fn reset_encrypted(
+    pub(super) fn send_encrypted_reset(
         &mut self,
         packet: &Packet<'_>,
         metadata: &VerifiedMetadata<'_>,
@@ -252,12 +252,12 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let services = &env.topology.plan.peers.encrypted_services;
         let secret = services.get(service)?.first()?;
         let via = PacketRoute::reply_to(packet.ingress, &packet.ip)?;
-        let ack = metadata.header.tcp_numbers?.ack.to_be_bytes();
+        let ack = metadata.header.tcp_seq_ack?.ack.to_be_bytes();
         let flags = [TCP_DATA_OFFSET, TCP_RST_FLAG, 0, 0];
         // The TCP header's words: ports, sequence number, acknowledgement, flags and window, checksum.
         let words = [[0; 4], ack, [0; 4], flags, [0; 4]];
         let inside = PacketRoute {
-            key: metadata.attributes.forward?.reversed(),
+            key: metadata.attributes.forward_key?.reversed(),
             ..via
         };
         let (mut frame, mut sealed) = (Vec::new(), Vec::new());

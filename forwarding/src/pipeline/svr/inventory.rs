@@ -12,7 +12,7 @@ use crate::state::outbox::Outbox;
 /// The number of bytes of session IDs at which a list is sent to the peer in one packet.
 const MAX_LIST_BYTES: usize = 960;
 /// The lowest responder port in the header of a session list. The port encodes the hash bucket of the listed sessions.
-const FIRST_LIST_PORT: u16 = 16_384;
+const FIRST_SESSION_LIST_PORT: u16 = 16_384;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Adds the session in `slot` to the list of sessions for its peer, if one is being collected after a takeover.
@@ -20,7 +20,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let session = self.state.table.get(slot)?;
         let peering = &session.svr_state()?.peering;
         let lists = self.state.svr.inventory.outgoing.get_mut(&peering.peer)?;
-        let port = FIRST_LIST_PORT
+        let port = FIRST_SESSION_LIST_PORT
             + session.waypoints(peering.end).responder_port(peering.end) % MIN_WAYPOINT_PORTS;
         let list = lists.entry(port).or_default();
         list.extend(short_session_id(peering.uuid).to_be_bytes());
@@ -43,10 +43,10 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     fn send_session_list(&mut self, peer: &Name, port: u16, list: &[u8]) -> Option<()> {
         let mut paths = self.peers().usable_paths(peer.as_str());
-        let path = paths.find(|it| it.state.capabilities.has(Capabilities::INVENTORY))?;
+        let path = paths.find(|it| it.state.capabilities.has(Capabilities::SESSION_LIST))?;
         let route = self.out_of_band_route(path)?;
         let header = Header {
-            control: Some(ControlType::INVENTORY),
+            control: Some(ControlType::SESSION_LIST),
             responder_port: Some(port),
             ..Header::default()
         };

@@ -1,6 +1,6 @@
 //! Authenticated metadata from a peer.
 
-use svr::session_handshake::{Event, MessageStamp};
+use svr::session_handshake::{Event, MessageTimestamp};
 use types::peering::{PathId, PeerSessionView, WaypointPair};
 use types::{Endpoint, FlowKey, Protocol, SvrRole};
 use wire::svr::{Attributes, ControlType, Header, PORT};
@@ -27,22 +27,22 @@ impl VerifiedMetadata<'_> {
     /// Whether the packet is a datagram with a sequence number for packet duplication.
     pub(super) fn has_sequence_number(&self) -> bool {
         let is_datagram = |(_, it): (SvrRole, FlowKey)| it.protocol != Protocol::TCP;
-        self.header.sequence.is_some() && self.role_and_flow().is_some_and(is_datagram)
+        self.header.duplicate_sequence.is_some() && self.role_and_flow().is_some_and(is_datagram)
     }
 
     /// Whether the metadata is a full session context, which is enough to open the session.
-    pub(super) const fn is_context(&self) -> bool {
+    pub(super) const fn has_session_context(&self) -> bool {
         self.attributes.service.is_some()
     }
 
     /// Whether the sender claims that the session was already established on both routers.
     pub(super) const fn claims_established(&self) -> bool {
-        self.attributes.remaining_s.is_some()
+        self.attributes.remaining_idle_s.is_some()
     }
 
     /// This router's role in the session, initiator or responder, and the initiator's original flow key.
     pub(super) fn role_and_flow(&self) -> Option<(SvrRole, FlowKey)> {
-        match (self.attributes.forward, self.attributes.reverse) {
+        match (self.attributes.forward_key, self.attributes.reverse_key) {
             (Some(forward), None) => Some((SvrRole::Responder, forward)),
             (None, Some(reverse)) => Some((SvrRole::Initiator, reverse.reversed())),
             (None, None) | (Some(_), Some(_)) => None,
@@ -54,31 +54,35 @@ impl VerifiedMetadata<'_> {
         if !self.is_out_of_band() {
             return Some(WaypointPair::from_inbound_key(&self.key));
         }
-        let peer_view = self.attributes.sender_view?;
+        let peer_view = self.attributes.endpoints_seen_by_sender?;
         let mirrored = WaypointPair {
             own: Endpoint::new(self.path.plan.local, peer_view.peer.port),
             peer: Endpoint::new(self.key.src.ip, peer_view.own.port),
         };
-        Some(self.echoed_view().unwrap_or(mirrored))
+        Some(self.echoed_waypoints().unwrap_or(mirrored))
     }
 
     /// Whether [`VerifiedMetadata::waypoints`] is inferred from the waypoints that the peer sees, which is wrong if
     /// there is a NAT on the path.
-    pub(super) fn is_view_inferred(&self) -> bool {
-        self.is_out_of_band() && self.echoed_view().is_none()
+    pub(super) fn are_waypoints_inferred(&self) -> bool {
+        self.is_out_of_band() && self.echoed_waypoints().is_none()
     }
 
     /// This router's earlier view of the waypoints, as echoed by the peer, unless the session has since moved to
     /// another path.
-    fn echoed_view(&self) -> Option<WaypointPair> {
-        let is_here =
-            |it: &WaypointPair| it.own.ip == self.path.plan.local && self.path.leads_to(it.peer.ip);
-        self.attributes.receiver_view.filter(is_here)
+    fn echoed_waypoints(&self) -> Option<WaypointPair> {
+        let is_here = |it: &WaypointPair| {
+            it.own.ip == self.path.plan.local && self.path.has_remote_address(it.peer.ip)
+        };
+        self.attributes.endpoints_seen_by_receiver.filter(is_here)
     }
 
     /// The ID for replay protection, if the metadata is a session context.
     pub(super) fn context_id(&self) -> Option<ContextId> {
-        let uuid = self.attributes.uuid.filter(|_| self.is_context())?;
+        let uuid = self
+            .attributes
+            .uuid
+            .filter(|_| self.has_session_context())?;
         Some((self.stamp().sent_us, short_session_id(uuid)))
     }
 
@@ -88,9 +92,9 @@ impl VerifiedMetadata<'_> {
         state.is_some_and(|it| it.handshake.is_newest(self.stamp()))
     }
 
-    pub(super) fn stamp(&self) -> MessageStamp {
-        MessageStamp {
-            peer_process_seen_at: self.path.state.peer_process_seen_at,
+    pub(super) fn stamp(&self) -> MessageTimestamp {
+        MessageTimestamp {
+            peer_process_seen_at: self.path.state.peer_process_first_seen_at,
             sent_us: self.header.sent_us.unwrap_or_default(),
         }
     }
@@ -99,7 +103,7 @@ impl VerifiedMetadata<'_> {
     pub(super) fn remote_state(&self, end: SvrRole) -> Option<PeerSessionView> {
         let translated = self.attributes.translated_source;
         Some(PeerSessionView {
-            view: self.attributes.sender_view?,
+            view: self.attributes.endpoints_seen_by_sender?,
             translated: translated.filter(|_| end == SvrRole::Initiator),
         })
     }
@@ -114,11 +118,13 @@ impl VerifiedMetadata<'_> {
     /// The event that this metadata causes in the session's handshake state machine.
     pub(super) fn handshake_event(&self) -> Option<Event> {
         let (header, attributes) = (&self.header, &self.attributes);
-        let says_stop = header.disable_forward.or(attributes.disable_forward);
+        let says_stop = header
+            .stop_forward_metadata
+            .or(attributes.stop_forward_metadata);
         match (header.control, header.health_check) {
             // Out of band, an initiator uses this request to report that it has left the waypoints.
             (Some(ControlType::EnableMetadata), _)
-                if self.is_out_of_band() && self.attributes.forward.is_some() =>
+                if self.is_out_of_band() && self.attributes.forward_key.is_some() =>
             {
                 Some(Event::WaypointsAbandoned)
             }
@@ -128,11 +134,12 @@ impl VerifiedMetadata<'_> {
             (Some(ControlType::Other(_)), _) => None,
             (Some(ControlType::KeepAlive) | None, Some(_)) => Some(Event::HealthCheckReceived),
             (control, None)
-                if self.is_context() && (control.is_some() || self.claims_established()) =>
+                if self.has_session_context()
+                    && (control.is_some() || self.claims_established()) =>
             {
                 Some(Event::ContextNeedsAck)
             }
-            (_, None) if self.is_context() => Some(Event::ContextReceived),
+            (_, None) if self.has_session_context() => Some(Event::ContextReceived),
             (None, None) if self.has_sequence_number() => Some(Event::PlainPacket),
             (_, None) => says_stop.map(|()| Event::Acknowledged),
         }

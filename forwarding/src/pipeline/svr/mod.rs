@@ -52,13 +52,16 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         interface: &Interface,
         key: &FlowKey,
     ) -> Option<HashBucket> {
-        let paths = self.env.peers.paths_at(interface.plan.giid, key.dst.ip);
+        let paths = self
+            .env
+            .peers
+            .paths_with_local_address(interface.plan.giid, key.dst.ip);
         let mut paths = paths.peekable();
         paths.peek()?;
-        let bucket = WaypointPort::of_arriving(key)?.hash_bucket();
+        let bucket = WaypointPort::of_arriving_packet(key)?.hash_bucket();
         // Source NAT uses the same address and port range as waypoints.
         let is_free = || self.env.shared.steering.inside_endpoint_of(key).is_none();
-        (paths.any(|path| path.leads_to(key.src.ip)) || is_free()).then_some(bucket)
+        (paths.any(|path| path.has_remote_address(key.src.ip)) || is_free()).then_some(bucket)
     }
 
     /// Whether a peer may still resend the session of a connection that has none here.
@@ -86,8 +89,10 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
 
     /// The sending router's name in `header`, if the metadata is addressed to this router.
     fn sender_name<'h>(&self, header: &Header<'h>) -> Option<&'h str> {
-        let name = self.env.topology.plan.peers.name.as_str();
-        header.router.filter(|_| header.receiver == Some(name))
+        let name = self.env.topology.plan.peers.peering_name.as_str();
+        header
+            .sender_name
+            .filter(|_| header.receiver_name == Some(name))
     }
 
     fn peer_session(&self, slot: Slot) -> Option<(&Session, &SvrSessionInfo)> {
@@ -95,12 +100,12 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         Some((session, &session.svr_state()?.peering))
     }
 
-    fn peering(&self, slot: Slot) -> Option<&SvrSessionInfo> {
+    fn svr_session_info(&self, slot: Slot) -> Option<&SvrSessionInfo> {
         self.peer_session(slot).map(|(_, peering)| peering)
     }
 
     /// Whether the rate limits allow sending a metadata request about the flow `key` to `peer` now.
-    fn may_request(&mut self, peer: &Name, key: &FlowKey) -> bool {
+    fn may_request_metadata(&mut self, peer: &Name, key: &FlowKey) -> bool {
         self.state.svr.may_request_metadata(peer, key, self.env.now)
     }
 
@@ -108,13 +113,13 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     fn path_of(&self, slot: Slot) -> Option<&'a PathSnapshot> {
         let (session, peering) = self.peer_session(slot)?;
         let view = session.waypoints(peering.end);
-        let interface = session.ingress_interface(peering.end.from_peer());
+        let interface = session.ingress_interface(peering.end.direction_from_peer());
         let remote = (peering.peer.as_str(), view.peer.ip);
         self.peers().path_between((interface, view.own.ip), remote)
     }
 
     /// The next hop on `path` towards the destination of `key`.
-    fn hop_on(&self, path: &PathSnapshot, key: &FlowKey) -> Option<Hop> {
+    fn next_hop_on_path(&self, path: &PathSnapshot, key: &FlowKey) -> Option<Hop> {
         let (giid, remote) = (path.plan.interface, key.dst.ip);
         let interface = self.env.topology.by_giid(giid)?;
         let subnet = interface.source_for(remote).and_then(|it| it.subnet());
@@ -142,7 +147,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             (event, state),
             (Event::EnableMetadata, Some(State::Resync(_))) | (Event::DatagramSessionMoved, _)
         ) {
-            self.state.svr.keep_monitoring(self.env.now);
+            self.state.svr.extend_session_monitoring(self.env.now);
         }
         match [before, state].map(|it| matches!(it, Some(State::Moving(_)))) {
             [false, true] => self.state.svr.move_window.on_sent(self.env.now),

@@ -3,7 +3,7 @@
 use session::table::Slot;
 use svr::session_handshake::{Event, MetadataMessage, State};
 use types::{Instant, Protocol, SvrRole};
-use wire::svr::{HealthCheck, TcpNumbers};
+use wire::svr::{HealthCheck, TcpSeqAck};
 
 use crate::peers::PathSnapshot;
 use crate::pipeline::Pipeline;
@@ -30,19 +30,21 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.step_handshake(slot, Event::NatRemapped(at));
         }
         // A session that the peer has never acknowledged still sends its context with its packets.
-        let was_known = self.peering(slot).is_some_and(|it| it.remote.is_some());
-        let takeover_at = self.missed_takeover(slot, path);
-        let lost_at = path.state.sessions_lost_at.max(takeover_at);
+        let was_known = self
+            .svr_session_info(slot)
+            .is_some_and(|it| it.remote.is_some());
+        let takeover_at = self.peer_takeover_that_lost_session(slot, path);
+        let lost_at = path.state.peer_lost_sessions_at.max(takeover_at);
         let lost_at = lost_at.filter(|_| was_known && peers.is_recovery_enabled());
         let message = lost_at.and_then(|at| self.step_handshake(slot, Event::PeerRestarted(at)));
         let message = message.or_else(|| self.step_handshake(slot, Event::Tick));
         let Some(message) = message else {
             return self.keep_alive(slot, path).is_some();
         };
-        self.state.svr.keep_monitoring(self.env.now);
+        self.state.svr.extend_session_monitoring(self.env.now);
         let state = self.state.table.handshake_mut(slot).map(|it| it.state());
         let route = if matches!(state, Some(State::Moving(_))) {
-            self.in_band_route(slot, TcpNumbers::default())
+            self.in_band_route(slot, TcpSeqAck::default())
         } else {
             self.out_of_band_route(path)
         };
@@ -50,8 +52,8 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// The time of the peer's takeover, if its new active node has not listed this session.
-    fn missed_takeover(&self, slot: Slot, path: &PathSnapshot) -> Option<Instant> {
-        let (at, (session, peering)) = (path.state.taken_over_at?, self.peer_session(slot)?);
+    fn peer_takeover_that_lost_session(&self, slot: Slot, path: &PathSnapshot) -> Option<Instant> {
+        let (at, (session, peering)) = (path.state.peer_takeover_at?, self.peer_session(slot)?);
         let inventory = &self.state.svr.inventory;
         (!session.is_closed()
             && inventory.is_missing_on_peer(&peering.peer, peering.uuid, at, self.env.now))
@@ -62,14 +64,14 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn keep_alive(&mut self, slot: Slot, path: &PathSnapshot) -> Option<()> {
         let (session, peering) = self.peer_session(slot)?;
         let is_needed = peering.end == SvrRole::Initiator
-            && peering.transport() == Protocol::UDP
+            && peering.tunnel_protocol() == Protocol::UDP
             && peering.remote.is_some()
             && !session.is_closed();
         let interval = path.keepalive_interval(peering.encrypted);
         let interval = interval.filter(|_| is_needed)?;
         let (handshake, now) = (self.state.table.handshake_mut(slot)?, self.env.now);
-        handshake.take_keepalive(interval, now).then_some(())?;
-        let route = self.in_band_route(slot, TcpNumbers::default())?;
+        handshake.take_due_keepalive(interval, now).then_some(())?;
+        let route = self.in_band_route(slot, TcpSeqAck::default())?;
         let check = MetadataMessage::Check(HealthCheck::Request);
         self.send_metadata((slot, path), check, &route)
             .then_some(())
@@ -92,7 +94,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if now < last_received_at + timeout {
             return false;
         }
-        let direction = peered.peering.end.from_peer();
+        let direction = peered.peering.end.direction_from_peer();
         let is_offloaded = session.is_offloaded(direction);
         let offloaded = is_offloaded.then(|| fast_path_usage(&*self.out, session, direction));
         let offloaded_at = offloaded.and_then(|it| it.last_packet_at);

@@ -30,7 +30,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let is_active = env.roles[GroupId::First].is_active();
         let published = env.shared.peers.load();
         if !Arc::ptr_eq(&published.plan, plan) || published.active_since.is_some() != is_active {
-            let mut former = std::mem::take(&mut self.state.svr.path_machines);
+            let mut former = std::mem::take(&mut self.state.svr.path_state_machines);
             if !is_active {
                 // A node that steps down keeps its sessions, and receives their changes by replication.
                 let peers = former.iter().map(|(it, _)| &it.plan().peer);
@@ -42,12 +42,12 @@ impl<O: Outbox> Pipeline<'_, O> {
                 let fresh = || PeerPath::new(Arc::clone(path), rand::random(), env.now);
                 let machine =
                     kept.map_or_else(|| (fresh(), None), |index| former.swap_remove(index));
-                self.state.svr.path_machines.push(machine);
+                self.state.svr.path_state_machines.push(machine);
             }
             self.publish_peers();
         }
-        for index in 0..self.state.svr.path_machines.len() {
-            if let Some((_, Some(control))) = self.state.svr.path_machines.get(index) {
+        for index in 0..self.state.svr.path_state_machines.len() {
+            if let Some((_, Some(control))) = self.state.svr.path_state_machines.get(index) {
                 self.send_hello(index, *control);
             }
         }
@@ -56,11 +56,11 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Runs the expired timers of the path state machines.
     pub(crate) fn tick_paths(&mut self) {
         let now = self.env.now;
-        for index in 0..self.state.svr.path_machines.len() {
-            let machine = self.state.svr.path_machines.get(index);
+        for index in 0..self.state.svr.path_state_machines.len() {
+            let machine = self.state.svr.path_state_machines.get(index);
             let deadline = machine.and_then(|(it, _)| it.next_deadline());
             if deadline.is_some_and(|due| due <= now) {
-                self.step_path(index, Event::Tick);
+                self.handle_path_event(index, Event::Tick);
             }
         }
         self.divert_failed_paths();
@@ -70,7 +70,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// sessions first.
     fn divert_failed_paths(&mut self) {
         let svr = &mut self.state.svr;
-        let failed = svr.path_machines.iter().filter_map(|(machine, _)| {
+        let failed = svr.path_state_machines.iter().filter_map(|(machine, _)| {
             let state = machine.state();
             let has_failed =
                 state.status == Status::Down && self.env.now < state.status_since + DIVERT_DURATION;
@@ -131,18 +131,18 @@ impl<O: Outbox> Pipeline<'_, O> {
                     return Err(DropReason::MetadataStale);
                 }
                 path.count(PathCounter::ReceivedHello);
-                let machine = self.state.svr.path_machines.get(index);
+                let machine = self.state.svr.path_state_machines.get(index);
                 if machine
                     .is_some_and(|(it, _)| control.your_discriminator == Some(it.discriminator()))
                 {
                     path.replay
                         .advance_horizon(hello.sender, hello.sent_us, self.env.now);
                 }
-                self.step_path(index, Event::Hello(hello));
+                self.handle_path_event(index, Event::Hello(hello));
             }
             (None, Some(probe), _) => {
                 let sent_us = header.sent_us.ok_or(MALFORMED)?;
-                let machine = self.state.svr.path_machines.get_mut(index);
+                let machine = self.state.svr.path_state_machines.get_mut(index);
                 if !machine.is_some_and(|(it, _)| it.accept_probe(sent_us)) {
                     path.count(PathCounter::Stale);
                     return Err(DropReason::MetadataStale);
@@ -153,7 +153,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 };
                 self.send_on_path(index, &[], header);
             }
-            (None, None, Some(probe)) => self.step_path(index, Event::ProbeReply(probe)),
+            (None, None, Some(probe)) => self.handle_path_event(index, Event::ProbeReply(probe)),
             (None, None, None) => return Err(MALFORMED),
         }
         Ok(())
@@ -162,7 +162,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Whether the BFD packet `hello` is new, rather than a replay, for the path at `index`. One already received on
     /// another path must not change this path's remote address.
     fn is_fresh_hello(&self, index: usize, hello: &Hello) -> bool {
-        let machines = &self.state.svr.path_machines;
+        let machines = &self.state.svr.path_state_machines;
         let is_already_received = machines.iter().any(|(it, _)| it.is_replay(hello));
         machines.get(index).is_some_and(|(it, _)| {
             it.accepts_hello(hello) && (hello.from == it.state().remote || !is_already_received)
@@ -177,7 +177,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         header: &Header<'_>,
         control: Option<ControlPacket>,
     ) -> Option<usize> {
-        let machines = self.state.svr.path_machines.iter();
+        let machines = self.state.svr.path_state_machines.iter();
         let machines = machines.map(|(it, _)| it).enumerate();
         let candidates = machines.filter(|(_, it)| {
             let plan = it.plan();
@@ -193,8 +193,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         found.map(|(index, _)| index)
     }
 
-    fn step_path(&mut self, index: usize, event: Event) {
-        let Some((machine, _)) = self.state.svr.path_machines.get_mut(index) else {
+    fn handle_path_event(&mut self, index: usize, event: Event) {
+        let Some((machine, _)) = self.state.svr.path_state_machines.get_mut(index) else {
             return;
         };
         let before = machine.state();
@@ -236,10 +236,10 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     fn send_hello(&mut self, index: usize, control: ControlPacket) {
         let plan = &self.env.topology.plan;
-        let name = plan.peers.router.as_str().bytes();
+        let name = plan.peers.router_name.as_str().bytes();
         let hash = name.fold(0, |sum, byte| splitmix64(sum ^ u64::from(byte)));
         let [a, b, c, d, ..] = hash.to_be_bytes();
-        let machine = self.state.svr.path_machines.get(index);
+        let machine = self.state.svr.path_state_machines.get(index);
         let header = Header {
             capabilities: Some(Capabilities::SUPPORTED),
             observed_source: machine.map(|(it, _)| it.state().remote),
@@ -248,14 +248,14 @@ impl<O: Outbox> Pipeline<'_, O> {
                 node: plan.node.0,
                 incarnation: self.env.shared.boot_id,
             }),
-            restarted_ms: machine.and_then(|(it, _)| self.restart_age_ms(&it.plan().peer)),
+            since_restart_ms: machine.and_then(|(it, _)| self.restart_age_ms(&it.plan().peer)),
             ..Header::default()
         };
         let is_sent = self.send_on_path(index, &wire::bfd::encode(&control), header);
         self.update_path_counters(index, |it| {
             it.count_many(PathCounter::SentHello, is_sent.into());
         });
-        if let Some((_, waiting)) = self.state.svr.path_machines.get_mut(index) {
+        if let Some((_, waiting)) = self.state.svr.path_state_machines.get_mut(index) {
             *waiting = (!is_sent).then_some(control);
         }
     }
@@ -291,10 +291,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         // paths, so use the latest time. Removed paths count too: with an earlier time, all of the peer's messages
         // would look stale.
         let mut seen_at = BTreeMap::new();
-        let machines = self.state.svr.path_machines.iter();
-        let now = machines.map(|(it, _)| (&it.plan().peer, it.state().peer_process_seen_at));
+        let machines = self.state.svr.path_state_machines.iter();
+        let now = machines.map(|(it, _)| (&it.plan().peer, it.state().peer_process_first_seen_at));
         let paths = former.paths.iter();
-        let before = paths.map(|it| (&it.plan.peer, it.state.peer_process_seen_at));
+        let before = paths.map(|it| (&it.plan.peer, it.state.peer_process_first_seen_at));
         for (peer, at) in now.chain(before) {
             let latest = seen_at.entry(peer).or_default();
             *latest = at.max(*latest);
@@ -306,11 +306,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             .map(|it| (it.plan.peer.clone(), Arc::clone(&it.replay)))
             .collect();
         let path = |(index, plan): (usize, &Arc<svr::PathPlan>)| {
-            let machine = self.state.svr.path_machines.get(index);
+            let machine = self.state.svr.path_state_machines.get(index);
             let known = former.paths.iter().find(|it| it.plan.is_same_path(plan));
-            let mut state = machine.map_or(PathState::unknown(plan, env.now), |(it, _)| it.state());
+            let mut state = machine.map_or(PathState::initial(plan, env.now), |(it, _)| it.state());
             if let Some(at) = seen_at.get(&plan.peer) {
-                state.peer_process_seen_at = *at;
+                state.peer_process_first_seen_at = *at;
             }
             let horizon_us = plan.security.initial_replay_cutoff_us(env.unix_ms);
             let guard = guards
@@ -334,15 +334,15 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 }
 
-fn parse_hello(control: ControlPacket, from: Endpoint, header: &Header<'_>) -> Option<Hello> {
-    let age_ms = header.restarted_ms;
+fn parse_hello(bfd_packet: ControlPacket, from: Endpoint, header: &Header<'_>) -> Option<Hello> {
+    let age_ms = header.since_restart_ms;
     Some(Hello {
-        control,
+        bfd_packet,
         from,
         sender: header.sender_id?,
-        fresh_start_age: age_ms.map(|it| Duration::from_millis(it.into())),
+        active_without_sessions_for: age_ms.map(|it| Duration::from_millis(it.into())),
         sent_us: header.sent_us?,
-        observed_local: header.observed_source,
+        local_seen_by_peer: header.observed_source,
         capabilities: header.capabilities.unwrap_or_default(),
     })
 }
@@ -350,7 +350,9 @@ fn parse_hello(control: ControlPacket, from: Endpoint, header: &Header<'_>) -> O
 fn report_path_change(path: &PathSnapshot, before: &PathState) {
     let (peer, interface, now) = (&path.plan.peer, &path.plan.interface_name, &path.state);
     // On first contact every new router looks restarted, which is not reported.
-    if now.sessions_lost_at != before.sessions_lost_at && before.observed_local.is_some() {
+    if now.peer_lost_sessions_at != before.peer_lost_sessions_at
+        && before.local_seen_by_peer.is_some()
+    {
         path.count(PathCounter::PeerRestart);
         tracing::warn!(%peer, %interface, "peer restarted and may have lost its sessions");
     }

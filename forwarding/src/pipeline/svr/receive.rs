@@ -1,8 +1,8 @@
 //! Authenticates packets from peers, rejects replays and finds their session.
 
 use session::table::{SessionMatch, Slot};
-use svr::RecoveryDetection;
-use svr::session_handshake::{Event, MessageStamp, MetadataMessage};
+use svr::LostSessionDetection;
+use svr::session_handshake::{Event, MessageTimestamp, MetadataMessage};
 use svr::waypoint::WaypointPort;
 use types::{DropReason, FlowKey, Protocol, SvrRole};
 use wire::svr::{ControlType, EMPTY_METADATA, Header, MetadataBlock, PORT, has_cookie};
@@ -30,7 +30,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             return self.handle_peer_session_packet(interface, packet, key, hit);
         }
         let peers = self.peers();
-        peers.paths_at(interface.plan.giid, key.dst.ip).next()?;
+        peers
+            .paths_with_local_address(interface.plan.giid, key.dst.ip)
+            .next()?;
         let is_whole = packet.ip.fragment.is_none();
         // The SVR control port takes precedence, even if source NAT has allocated the same port.
         if (key.protocol, key.dst.port) == (Protocol::UDP, PORT) && is_whole {
@@ -47,8 +49,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if is_whole && has_cookie(payload) && !payload.starts_with(&EMPTY_METADATA) {
             return Some(self.receive_session_metadata(interface, packet, key, None));
         }
-        let mut paths = peers.paths_at(interface.plan.giid, key.dst.ip);
-        let path = paths.find(|path| path.leads_to(key.src.ip))?;
+        let mut paths = peers.paths_with_local_address(interface.plan.giid, key.dst.ip);
+        let path = paths.find(|path| path.has_remote_address(key.src.ip))?;
         Some(self.handle_unknown_waypoint(packet, key, path))
     }
 
@@ -86,7 +88,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         key: &FlowKey,
         path: &PathSnapshot,
     ) -> Result<Outcome, DropReason> {
-        if self.peers().plan.recovery == RecoveryDetection::PacketBased {
+        if self.peers().plan.recovery == LostSessionDetection::PacketBased {
             self.request_metadata(packet, key, path);
         }
         if key.protocol == Protocol::TCP || !self.state.svr.reorder_queue.has_capacity() {
@@ -152,7 +154,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let (step, context) = processed?;
         let outcome = match step {
             MetadataOutcome::Data { hit, data, .. }
-                if self.peering(hit.slot).is_some_and(|it| it.encrypted) =>
+                if self
+                    .svr_session_info(hit.slot)
+                    .is_some_and(|it| it.encrypted) =>
             {
                 self.receive_encrypted(packet, hit, data)
             }
@@ -199,7 +203,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             return Err(DropReason::MetadataStale);
         }
         // Otherwise an eavesdropper could deliver a copy first, or open the session from another address.
-        if matched.is_none() && !path.leads_to(key.src.ip) {
+        if matched.is_none() && !path.has_remote_address(key.src.ip) {
             path.count(PathCounter::Stale);
             return Err(DropReason::UnknownPeer);
         }
@@ -227,7 +231,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             key: *key,
         };
         let context = metadata.context_id();
-        let is_inventory = header.control == Some(ControlType::INVENTORY);
+        let is_inventory = header.control == Some(ControlType::SESSION_LIST);
         let is_old = metadata.stamp().sent_us < self.replay_horizon_us(path);
         if is_inventory && is_old || context.is_some_and(|it| is_old || path.replay.has_seen(it)) {
             path.count(PathCounter::Stale);
@@ -236,7 +240,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if is_inventory {
             let svr = &mut self.state.svr;
             svr.inventory.receive(&path.plan.peer, data, self.env.now);
-            svr.keep_monitoring(self.env.now);
+            svr.extend_session_monitoring(self.env.now);
             return Ok((MetadataOutcome::Done(Outcome::Consumed), None));
         }
         let slot = self.apply_metadata((interface, packet), &metadata, matched);
@@ -247,17 +251,17 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             return Ok((MetadataOutcome::Done(Outcome::Waiting), None));
         };
         path.count(PathCounter::MetadataRemoved);
-        let end = self.peering(slot).map(|it| it.end);
+        let end = self.svr_session_info(slot).map(|it| it.end);
         let carries = header.control.is_none()
             && (!metadata.is_out_of_band() || metadata.has_sequence_number());
-        let begin = payload.len() - block.rest.len();
+        let begin = payload.len() - block.following_bytes.len();
         let step = match end.zip(header.ttl).filter(|_| carries) {
             Some((end, ttl)) => {
-                let direction = end.from_peer();
+                let direction = end.direction_from_peer();
                 MetadataOutcome::Data {
                     hit: SessionMatch { slot, direction },
                     ttl,
-                    sequence: header.sequence.map(|it| (it, metadata.stamp())),
+                    sequence: header.duplicate_sequence.map(|it| (it, metadata.stamp())),
                     data: begin..begin + data.len(),
                 }
             }
@@ -277,7 +281,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let event = metadata.handshake_event();
         let event = event.ok_or(DropReason::MetadataMalformed)?;
         let named = metadata.header.responder_port.and_then(WaypointPort::new);
-        if !metadata.is_out_of_band() && named != WaypointPort::of_arriving(&metadata.key) {
+        if !metadata.is_out_of_band() && named != WaypointPort::of_arriving_packet(&metadata.key) {
             return Err(DropReason::MetadataStale);
         }
         if let Some(slot) =
@@ -286,17 +290,18 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             self.reply_with_context(packet, metadata, slot);
             return Err(DropReason::MetadataStale);
         }
-        let slot = if metadata.is_context() {
-            let Some(slot) = self.accept_context((interface, packet), metadata, matched)? else {
+        let slot = if metadata.has_session_context() {
+            let Some(slot) = self.accept_session_context((interface, packet), metadata, matched)?
+            else {
                 return Ok(None);
             };
             let queue = &mut self.state.svr.reorder_queue;
-            queue.release(&metadata.key, &mut self.state.follow_ups);
+            queue.release(&metadata.key, &mut self.state.follow_up_frames);
             slot
         } else if let Some(slot) = self.find_referenced_session(metadata, matched, event) {
             slot
         } else {
-            let is_packet_based = self.peers().plan.recovery == RecoveryDetection::PacketBased;
+            let is_packet_based = self.peers().plan.recovery == LostSessionDetection::PacketBased;
             if event == Event::HealthCheckReceived && self.peers().is_recovery_enabled()
                 || event == Event::PlainPacket && is_packet_based && !metadata.is_out_of_band()
             {
@@ -320,9 +325,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             return control.map_or(Ok(Some(slot)), |_| Err(DropReason::MetadataStale));
         }
         self.handle_session_event(packet, metadata, slot, event)?;
-        if metadata.is_context()
-            && metadata.is_view_inferred()
-            && metadata.attributes.forward.is_some()
+        if metadata.has_session_context()
+            && metadata.are_waypoints_inferred()
+            && metadata.attributes.forward_key.is_some()
         {
             self.step_handshake(slot, Event::WaypointsAbandoned);
         }
@@ -349,10 +354,10 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             }
             (Event::WaypointsAbandoned, uuid) => {
                 uuid == Some(peering.uuid)
-                    && metadata.attributes.waypoint_moves > Some(peering.moves)
+                    && metadata.attributes.endpoint_change_count > Some(peering.moves)
             }
             (_, uuid) => {
-                (uuid, metadata.attributes.waypoint_moves)
+                (uuid, metadata.attributes.endpoint_change_count)
                     == (Some(peering.uuid), Some(peering.moves))
             }
         };
@@ -375,7 +380,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         } else if event != Event::WaypointsAbandoned {
             self.state.table.update_peering(slot, |it| {
                 it.remote = metadata.remote_state(it.end).or(it.remote);
-                if it.end == SvrRole::Responder && metadata.is_context() {
+                if it.end == SvrRole::Responder && metadata.has_session_context() {
                     it.duplicate_path = metadata.duplicate_path();
                 }
             });
@@ -383,7 +388,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let Some(message) = self.step_handshake(slot, event) else {
             return Ok(());
         };
-        let numbers = metadata.header.tcp_numbers;
+        let numbers = metadata.header.tcp_seq_ack;
         let reply_route = match numbers.filter(|_| message == MetadataMessage::Context) {
             Some(numbers) => self
                 .path_of(slot)
@@ -407,7 +412,7 @@ enum MetadataOutcome {
         hit: SessionMatch,
         ttl: u8,
         /// The sequence number and send stamp that deduplicate a packet sent over two paths.
-        sequence: Option<(u64, MessageStamp)>,
+        sequence: Option<(u64, MessageTimestamp)>,
         data: core::ops::Range<usize>,
     },
     Done(Outcome),

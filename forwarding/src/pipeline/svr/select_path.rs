@@ -7,7 +7,7 @@ use svr::waypoint::WaypointPort;
 use svr::{PathPreference, Status};
 use types::peering::WaypointPair;
 use types::{Direction, DropReason, Endpoint, FlowKey, Hop, Protocol, SvrRole, SvrSessionInfo};
-use wire::svr::TcpNumbers;
+use wire::svr::TcpSeqAck;
 
 use crate::model::plan::Interface;
 use crate::peers::{PathCounter, PathSnapshot};
@@ -15,7 +15,7 @@ use crate::pipeline::classify::SessionSetup;
 use crate::pipeline::decision::{CurrentPath, Delivery, ingress_of};
 use crate::pipeline::revalidate::source_nat_address_of;
 use crate::pipeline::{Pipeline, RevalidationResult};
-use crate::state::local::shard_limit;
+use crate::state::local::per_shard_limit;
 use crate::state::outbox::Outbox;
 
 impl<'a, O: Outbox> Pipeline<'a, O> {
@@ -27,7 +27,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         preference: &PathPreference,
         encrypted: bool,
     ) -> Result<SessionSetup, DropReason> {
-        let reverse = self.env.decider().reverse_hop(interface, key)?;
+        let reverse = self.env.decider().strict_rpf_hop(interface, key)?;
         let can_carry = |it: &PathSnapshot| !encrypted || it.state.may_encrypt();
         let has_room = |it: &PathSnapshot| can_carry(it) && self.has_free_waypoints(it);
         let Some(path) = self.best_path(preference, key, has_room) else {
@@ -48,11 +48,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             duplicate_path: self.choose_duplicate_path(preference, key, path),
             encrypted,
         };
-        let (view, forward) = self.allocate_waypoints(path, key, peering.transport())?;
+        let (view, forward) = self.allocate_waypoints(path, key, peering.tunnel_protocol())?;
         Ok(SessionSetup {
             ingress: interface.plan.giid,
             forward: *key,
-            reverse: view.inbound_key(peering.transport()),
+            reverse: view.inbound_key(peering.tunnel_protocol()),
             hops: Hops { forward, reverse },
             peering: Some(Box::new(peering)),
         })
@@ -88,7 +88,10 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         'a: 'v,
     {
         let (env, context) = (self.env, session.original_key());
-        let (verdict, delivery) = env.decider().decide_peered(from, &context, current).ok()?;
+        let (verdict, delivery) = env
+            .decider()
+            .decide_svr_flow(from, &context, current)
+            .ok()?;
         let encrypts = self.is_encrypted_service(verdict.service);
         (encrypts == session.is_encrypted() && (!encrypts || verdict.service == session.service()))
             .then_some((verdict, delivery))
@@ -104,7 +107,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let Route::SvrPeers(preference) = verdict.route else {
             return None;
         };
-        let reverse = env.decider().reverse_hop(home, &context);
+        let reverse = env.decider().strict_rpf_hop(home, &context);
         let reverse = reverse.unwrap_or(current_hops.reverse.unrouted());
         let present = self.path_of(slot);
         // A session leaves a failed path even if the other paths are at their waypoint limit.
@@ -130,7 +133,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             }));
         }
         let present = present.filter(|it| preference.allows(&it.plan))?;
-        let forward = self.hop_on(present, &session.outgoing_key(Direction::Forward));
+        let forward = self.next_hop_on_path(present, &session.outgoing_key(Direction::Forward));
         let forward = forward.unwrap_or(current_hops.forward.unrouted());
         let second = self.choose_duplicate_path(preference, &context, present);
         // A node that has just taken over has not yet learned the IDs of its paths.
@@ -141,7 +144,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if second != peering.duplicate_path && !is_gone && are_paths_known() {
             let table = &mut self.state.table;
             table.update_peering(slot, |it| it.duplicate_path = second);
-            self.announce_context(slot, present);
+            self.send_session_context(slot, present);
         }
         let wanted = Hops { forward, reverse };
         Some(RevalidationResult::reroute_if_changed(current_hops, wanted))
@@ -163,7 +166,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         };
         let path = self.path_of(slot);
         let key = session.outgoing_key(Direction::Reverse);
-        let reverse = path.and_then(|path| self.hop_on(path, &key));
+        let reverse = path.and_then(|path| self.next_hop_on_path(path, &key));
         let reverse = reverse.unwrap_or(current_hops.reverse);
         let mut peers = self.peers().paths.iter();
         peers.find(|it| it.plan.peer == peering.peer)?;
@@ -188,7 +191,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         (to, preference): (&PathSnapshot, &PathPreference),
         reverse: Hop,
     ) -> Option<()> {
-        let (context, transport) = self.peering(slot).map(|it| (it.context, it.transport()))?;
+        let (context, transport) = self
+            .svr_session_info(slot)
+            .map(|it| (it.context, it.tunnel_protocol()))?;
         let present = self.path_of(slot);
         let is_gone = present.is_none_or(|it| it.state.status == Status::Down);
         let (view, forward) = self.allocate_waypoints(to, &context, transport).ok()?;
@@ -204,14 +209,14 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             // Predict the peer's new view, so that its reply does not cause a second replicated change. Not for TCP,
             // which may stay idle for long: a peer that restarts meanwhile would assume that the new waypoints are
             // open.
-            let is_predictable = to.is_direct() && transport != Protocol::TCP;
+            let is_predictable = to.is_without_nat() && transport != Protocol::TCP;
             if let Some(remote) = peering.remote.as_mut().filter(|_| is_predictable) {
-                remote.view = view.mirrored();
+                remote.view = view.as_seen_by_peer();
             }
         });
         to.count(PathCounter::SessionMoved);
         if transport != Protocol::TCP {
-            self.announce_context(slot, to);
+            self.send_session_context(slot, to);
             return Some(());
         }
         self.step_handshake(slot, Event::Moved);
@@ -224,9 +229,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 
     /// Sends an SVR session's context to the peer in band. The session monitor retransmits it until it is acknowledged.
-    fn announce_context(&mut self, slot: Slot, path: &PathSnapshot) {
+    fn send_session_context(&mut self, slot: Slot, path: &PathSnapshot) {
         self.step_handshake(slot, Event::DatagramSessionMoved);
-        if let Some(route) = self.in_band_route(slot, TcpNumbers::default()) {
+        if let Some(route) = self.in_band_route(slot, TcpSeqAck::default()) {
             self.send_metadata((slot, path), MetadataMessage::Context, &route);
         }
     }
@@ -248,8 +253,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     /// Whether this shard has initiated fewer sessions on `path` than its share of the `max-way-points` limit.
     fn has_free_waypoints(&self, path: &PathSnapshot) -> bool {
         let ends = (path.plan.local, path.state.remote.ip);
-        let taken = self.state.table.initiated_count(ends);
-        taken < shard_limit(path.plan.max_waypoints, self.state.shard_count)
+        let taken = self.state.table.initiated_svr_session_count(ends);
+        taken < per_shard_limit(path.plan.max_sessions, self.state.shard_count)
     }
 
     /// Allocates a free pair of waypoint ports on `path`, and finds the next hop. Checking this shard's table suffices,
@@ -272,7 +277,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             table.lookup(&key).is_none() && steering.inside_endpoint_of(&key).is_none()
         });
         let view = view(port.ok_or(DropReason::WaypointConflict)?);
-        let hop = self.hop_on(path, &view.inbound_key(transport).reversed());
+        let hop = self.next_hop_on_path(path, &view.inbound_key(transport).reversed());
         Ok((view, hop.ok_or(DropReason::NoRoute)?))
     }
 }

@@ -8,7 +8,7 @@ use session::table::Slot;
 use svr::session_handshake::MetadataMessage;
 use types::{DropReason, Endpoint, FlowKey, Hop, MacAddr, Protocol, SvrRole};
 use wire::build::{FrameParts, TcpHeaderSource, rebuild_frame};
-use wire::svr::{Attributes, ControlType, Header, PORT, TcpNumbers};
+use wire::svr::{Attributes, ControlType, Header, PORT, TcpSeqAck};
 use wire::{IpPacket, Payload};
 
 use super::GLOBAL_TENANT;
@@ -33,7 +33,7 @@ pub(super) struct PacketRoute {
     pub(super) dst_mac: MacAddr,
     pub(super) src_mac: MacAddr,
     pub(super) key: FlowKey,
-    pub(super) tcp_numbers: TcpNumbers,
+    pub(super) tcp_numbers: TcpSeqAck,
     pub(super) tos: u8,
 }
 
@@ -55,7 +55,7 @@ impl PacketRoute {
     pub(super) const fn frame_parts<'d>(
         &self,
         ttl: u8,
-        segment: TcpHeaderSource<'d>,
+        tcp_header: TcpHeaderSource<'d>,
         data: &'d [u8],
     ) -> FrameParts<'d> {
         FrameParts {
@@ -64,7 +64,7 @@ impl PacketRoute {
             key: self.key,
             tos: self.tos,
             ttl,
-            segment,
+            tcp_header,
             data,
         }
     }
@@ -72,14 +72,14 @@ impl PacketRoute {
 
 /// The sequence and acknowledgement numbers of a mid-stream TCP packet, or zeros for other protocols. `None` for SYN,
 /// RST and non-first fragments.
-pub(super) fn tcp_numbers(ip: &IpPacket) -> Option<TcpNumbers> {
+pub(super) fn tcp_numbers(ip: &IpPacket) -> Option<TcpSeqAck> {
     if let Payload::Tcp {
         flags, seq, ack, ..
     } = ip.payload
     {
-        return (!flags.syn() && !flags.rst()).then_some(TcpNumbers { seq, ack });
+        return (!flags.syn() && !flags.rst()).then_some(TcpSeqAck { seq, ack });
     }
-    (!ip.is_later_fragment()).then(TcpNumbers::default)
+    (!ip.is_later_fragment()).then(TcpSeqAck::default)
 }
 
 impl SvrState {
@@ -91,8 +91,8 @@ impl SvrState {
         data: &[u8],
     ) -> Result<(), DropReason> {
         let header = Header {
-            router: Some(env.topology.plan.peers.name.as_str()),
-            receiver: Some(path.plan.peer.as_str()),
+            sender_name: Some(env.topology.plan.peers.peering_name.as_str()),
+            receiver_name: Some(path.plan.peer.as_str()),
             sent_us: Some(self.next_timestamp(env)),
             ..header
         };
@@ -120,16 +120,16 @@ impl<O: Outbox> Pipeline<'_, O> {
         let mut attributes = Attributes {
             uuid: Some(peering.uuid),
             encrypted: peering.encrypted,
-            waypoint_moves: Some(peering.moves),
+            endpoint_change_count: Some(peering.moves),
             ..Attributes::default()
         };
         // Out of band, only this flow key identifies the session.
         match peering.end {
-            SvrRole::Initiator => attributes.forward = Some(peering.context),
-            SvrRole::Responder => attributes.reverse = Some(peering.context.reversed()),
+            SvrRole::Initiator => attributes.forward_key = Some(peering.context),
+            SvrRole::Responder => attributes.reverse_key = Some(peering.context.reversed()),
         }
-        attributes.receiver_view = peering.remote.map(|remote| remote.view);
-        attributes.sender_view = Some(view);
+        attributes.endpoints_seen_by_receiver = peering.remote.map(|remote| remote.view);
+        attributes.endpoints_seen_by_sender = Some(view);
         attributes.translated_source = match peering.end {
             SvrRole::Initiator => peering.remote.and_then(|remote| remote.translated),
             SvrRole::Responder => session.source_nat_mapping().map(|(_, outside)| outside),
@@ -139,11 +139,11 @@ impl<O: Outbox> Pipeline<'_, O> {
                 attributes.tenant =
                     Some(session.tenant().map_or(GLOBAL_TENANT, types::Name::as_str));
                 attributes.service = Some(session.service().as_str());
-                attributes.source_router = Some(self.env.topology.plan.peers.name.as_str());
+                attributes.source_router = Some(self.env.topology.plan.peers.peering_name.as_str());
                 attributes.security_policy = Some(path.plan.security.name.as_str());
                 attributes.path_name = Some(path.plan.interface_name.as_str());
                 let idle = u32::try_from(session.idle_timeout().as_secs()).ok();
-                attributes.remaining_s = idle.filter(|_| session.is_confirmed_by_peer());
+                attributes.remaining_idle_s = idle.filter(|_| session.is_confirmed_by_peer());
                 attributes.duplicate_path = peering.duplicate_path;
                 let is_opening = session.tcp_state() == Some(types::TcpState::SynSent);
                 attributes.syn = (peering.encrypted && is_opening).then_some(());
@@ -153,9 +153,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             MetadataMessage::SessionExists => header.control = Some(ControlType::SessionExists),
             MetadataMessage::EnableMetadata => header.control = Some(ControlType::EnableMetadata),
             MetadataMessage::SequenceNumber(number) => {
-                header.sequence = Some(number);
-                attributes.waypoint_moves = None;
-                (attributes.sender_view, attributes.receiver_view) = (None, None);
+                header.duplicate_sequence = Some(number);
+                attributes.endpoint_change_count = None;
+                (
+                    attributes.endpoints_seen_by_sender,
+                    attributes.endpoints_seen_by_receiver,
+                ) = (None, None);
             }
         }
         let svr = &mut self.state.svr;
@@ -172,7 +175,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> bool {
         let header = Header {
             control: Some(ControlType::KeepAlive),
-            tcp_numbers: (message == MetadataMessage::EnableMetadata).then_some(route.tcp_numbers),
+            tcp_seq_ack: (message == MetadataMessage::EnableMetadata).then_some(route.tcp_numbers),
             ..Header::default()
         };
         let built = self.build_payload((slot, path), message, header, &[]);
@@ -204,7 +207,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             dst: path.state.remote,
             protocol: Protocol::UDP,
         };
-        let mut route = self.resolve_route(self.hop_on(path, &key)?, key)?;
+        let mut route = self.resolve_route(self.next_hop_on_path(path, &key)?, key)?;
         route.tos = TOS_CONTROL;
         Some(route)
     }
@@ -213,10 +216,10 @@ impl<O: Outbox> Pipeline<'_, O> {
     pub(super) fn in_band_route(
         &mut self,
         slot: Slot,
-        tcp_numbers: TcpNumbers,
+        tcp_numbers: TcpSeqAck,
     ) -> Option<PacketRoute> {
         let (session, peering) = self.peer_session(slot)?;
-        let direction = peering.end.to_peer();
+        let direction = peering.end.direction_to_peer();
         let (hop, key) = (session.hop(direction), session.outgoing_key(direction));
         let mut route = self.resolve_route(hop, key)?;
         route.tcp_numbers = tcp_numbers;
@@ -234,10 +237,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         let mac = egress.forwarding_mac(hop.neighbor);
         Some(PacketRoute {
             egress: egress.port,
-            dst_mac: known.use_mac(),
+            dst_mac: known.mac_and_mark_used(),
             src_mac: self.env.source_mac(egress, mac),
             key,
-            tcp_numbers: TcpNumbers::default(),
+            tcp_numbers: TcpSeqAck::default(),
             tos: 0,
         })
     }

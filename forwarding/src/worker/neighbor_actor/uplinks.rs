@@ -13,7 +13,7 @@ impl NeighborActor {
     /// probes, because the source is the virtual address.
     pub(super) fn probe_paths(&mut self, now: Instant) {
         let routing = self.shared.routing.load_full();
-        let roles = self.gates.forwarding_states();
+        let roles = self.epoch_fences.forwarding_states();
         let all = routing.next_hops.probe_targets.iter();
         let all = all.map(|(target, interval)| (*target, *interval));
         let targets: Vec<_> = all
@@ -24,7 +24,7 @@ impl NeighborActor {
             .collect();
         for (target, _) in &targets {
             let (interface, ip) = (target.hop.interface, target.hop.neighbor);
-            let event = match self.machine.lookup(interface, ip) {
+            let event = match self.neighbor_cache.lookup(interface, ip) {
                 Some(_) => neighbor::Event::Used { interface, ip },
                 None => neighbor::Event::Needed { interface, ip },
             };
@@ -49,7 +49,10 @@ impl NeighborActor {
         let peer = if is_link_local { address } else { hop.neighbor };
         let source = interface.source_for(peer)?.ip;
         let from = (interface.forwarding_mac(address), source);
-        let to = (self.machine.lookup(hop.interface, hop.neighbor)?, address);
+        let to = (
+            self.neighbor_cache.lookup(hop.interface, hop.neighbor)?,
+            address,
+        );
         wire::build::echo_request(&mut self.state.scratch, from, to, (PROBE_ECHO_ID, sequence))?;
         self.tx_ports
             .queue_frame(interface.port, &self.state.scratch, Offload::None);
@@ -57,7 +60,7 @@ impl NeighborActor {
     }
 
     pub(super) fn announce_nat_addresses(&mut self) {
-        let roles = self.gates.forwarding_states();
+        let roles = self.epoch_fences.forwarding_states();
         for interface in &self.topology.interfaces {
             let role = roles[interface.plan.group];
             let epoch = role.epoch().filter(|_| role.is_active());

@@ -63,7 +63,7 @@ impl State {
 }
 
 impl RetryState {
-    pub(super) fn first(now: Instant, wait: Duration) -> Self {
+    pub(super) fn first_attempt(now: Instant, wait: Duration) -> Self {
         Self {
             started_at: now,
             next_retry_at: now + wait,

@@ -168,7 +168,7 @@ impl TestBench {
             now: self.now,
             unix_ms: self.start_unix_ms + self.now.as_nanos() / 1_000_000,
             roles: self.roles,
-            generation: Some(self.generation),
+            fast_path_generation: Some(self.generation),
         };
         self.out.now = self.now;
         for shard in &mut self.shards {
@@ -274,7 +274,7 @@ impl TestBench {
     pub(crate) fn take_changes(&mut self) -> Vec<SessionChange> {
         let mut all = Vec::new();
         for shard in &mut self.shards {
-            while shard.is_dirty() {
+            while shard.has_unpublished_changes() {
                 shard.replicate(|changes| {
                     all.extend(changes);
                     Ok(())
@@ -288,7 +288,7 @@ impl TestBench {
 /// Access to the fake fast path's flow entries.
 impl TestBench {
     pub(crate) fn take_offloaded(&mut self) -> Vec<FlowEntry> {
-        std::mem::take(&mut self.out.offloaded)
+        std::mem::take(&mut self.out.offloaded_flows)
     }
 }
 

@@ -29,11 +29,11 @@ pub(crate) struct FakeOutbox {
     /// The frames punted to the routing stack.
     pub punted: Vec<(Giid, Vec<u8>)>,
     pub first_packet_epochs: Vec<Epoch>,
-    pub offloads: Vec<Offload>,
+    pub sent_frame_offloads: Vec<Offload>,
     pub queues_are_full: bool,
     pub now: Instant,
     /// The flow entries offloaded to the fake fast path.
-    pub offloaded: Vec<FlowEntry>,
+    pub offloaded_flows: Vec<FlowEntry>,
     pub evicted_flows: Vec<FlowKey>,
     pub diverted_paths: Vec<(Giid, std::net::IpAddr)>,
     /// The counters that the fake fast path reports for every flow.
@@ -43,7 +43,7 @@ pub(crate) struct FakeOutbox {
 impl Outbox for FakeOutbox {
     fn transmit(&mut self, egress: PortIndex, frame: &[u8], offload: Offload) {
         self.sent.push((egress, frame.to_vec()));
-        self.offloads.push(offload);
+        self.sent_frame_offloads.push(offload);
     }
 
     fn hand_over(&mut self, to: ShardIndex, input: &InputFrame<'_>) -> Result<(), QueueFull> {
@@ -106,11 +106,11 @@ impl Outbox for FakeOutbox {
     }
 
     fn offload_flow(&mut self, entry: &FlowEntry) {
-        self.offloaded.push(*entry);
+        self.offloaded_flows.push(*entry);
     }
 
     fn is_offloaded(&self, entry: &FlowEntry) -> bool {
-        self.offloaded.contains(entry)
+        self.offloaded_flows.contains(entry)
     }
 
     fn evict_offloaded(&mut self, _ingress: Giid, key: &FlowKey) {

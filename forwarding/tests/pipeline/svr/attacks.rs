@@ -16,15 +16,15 @@ use crate::support::frames::FrameBuilder;
 
 /// Opens two connections, and captures the *enable metadata* request that the hub sends after losing the first one's
 /// session.
-fn capture_enable_metadata() -> (TestNetwork, LinkFrame) {
+fn capture_enable_metadata_request() -> (TestNetwork, LinkFrame) {
     let mut world = TestNetwork::new(SiteSettings::default());
     world.connect(40_000);
     world.connect(40_001);
     world.clear_hub_sessions();
-    world.waypoint_frames.clear();
+    world.svr_session_frames.clear();
     world.send_from_client(client_segment(40_000, ACK, b"lost"));
     world.send_from_client(client_segment(40_001, ACK, b"lost"));
-    let enable = world.waypoint_frames[1].clone();
+    let enable = world.svr_session_frames[1].clone();
     assert!(!enable.to_hub && has_cookie(payload_of(&enable.frame)));
     (world, enable)
 }
@@ -42,7 +42,7 @@ fn with_endpoints(crossing: &LinkFrame, src: Endpoint, dst: Endpoint) -> LinkFra
 }
 
 /// A builder for frames with the same MAC and IP addresses as `crossing`.
-fn builder_like(crossing: &LinkFrame) -> FrameBuilder {
+fn builder_with_addresses_of(crossing: &LinkFrame) -> FrameBuilder {
     let ip = parse_ip_packet(&crossing.frame);
     FrameBuilder::new(
         ip.src_mac,
@@ -54,10 +54,10 @@ fn builder_like(crossing: &LinkFrame) -> FrameBuilder {
 
 #[test]
 fn enable_metadata_request_is_accepted_once_and_only_unmodified() {
-    let (mut world, enable) = capture_enable_metadata();
+    let (mut world, enable) = capture_enable_metadata_request();
     let (flow, other) = (
         flow_key_of(&enable.frame),
-        flow_key_of(&world.waypoint_frames[5].frame),
+        flow_key_of(&world.svr_session_frames[5].frame),
     );
     assert_ne!(flow, other);
     let mut forged = enable.clone();
@@ -67,11 +67,11 @@ fn enable_metadata_request_is_accepted_once_and_only_unmodified() {
         to_hub: true,
         ..with_endpoints(
             &enable,
-            flow_key_of(&world.waypoint_frames[0].frame).src,
+            flow_key_of(&world.svr_session_frames[0].frame).src,
             flow.src,
         )
     };
-    world.take_metadata_flags();
+    world.take_has_metadata_per_frame();
     for (attack, reason) in [
         (forged, DropReason::MetadataForged),
         (enable.clone(), DropReason::MetadataStale),
@@ -90,7 +90,7 @@ fn enable_metadata_request_is_accepted_once_and_only_unmodified() {
     world.run_for_ms(5_000);
     assert_eq!(world.inject_frame(enable), Err(DropReason::MetadataForged));
     single_frame(world.send_from_client(client_segment(40_000, ACK, b"plain")));
-    assert_eq!(world.take_metadata_flags(), [false]);
+    assert_eq!(world.take_has_metadata_per_frame(), [false]);
     let counts = [
         PathCounter::ReceivedEnableMetadata,
         PathCounter::Forged,
@@ -108,8 +108,8 @@ fn enable_metadata_request_for_another_flow_on_the_same_port_is_rejected() {
         });
         let seen = world.connect(40_000);
         let (plain, back) = (
-            world.waypoint_frames[2].clone(),
-            world.waypoint_frames[1].clone(),
+            world.svr_session_frames[2].clone(),
+            world.svr_session_frames[1].clone(),
         );
         let (flow, to_branch) = (flow_key_of(&plain.frame), flow_key_of(&back.frame));
         let src = Endpoint {
@@ -117,7 +117,7 @@ fn enable_metadata_request_for_another_flow_on_the_same_port_is_rejected() {
             ..flow.src
         };
         let same_ports = LinkFrame {
-            frame: builder_like(&plain).udp(flow.src.port, flow.dst.port, b"junk"),
+            frame: builder_with_addresses_of(&plain).udp(flow.src.port, flow.dst.port, b"junk"),
             ..plain.clone()
         };
         for junk in [with_endpoints(&plain, src, flow.dst), same_ports] {
@@ -125,14 +125,20 @@ fn enable_metadata_request_for_another_flow_on_the_same_port_is_rejected() {
             let (_, request) = world.hub.only_sent();
             let ports = (to_branch.src.port, to_branch.dst.port);
             let replayed = LinkFrame {
-                frame: builder_like(&back).tcp(ports, ACK, 900, 100, payload_of(&request)),
+                frame: builder_with_addresses_of(&back).tcp(
+                    ports,
+                    ACK,
+                    900,
+                    100,
+                    payload_of(&request),
+                ),
                 ..back.clone()
             };
             assert_eq!(world.inject_frame(replayed), Err(DropReason::MetadataStale));
             // The request might be genuine, so the branch sends the context, and the hub acknowledges it.
-            world.take_metadata_flags();
+            world.take_has_metadata_per_frame();
             world.deliver_all();
-            assert_eq!(world.take_metadata_flags(), [true; 2]);
+            assert_eq!(world.take_has_metadata_per_frame(), [true; 2]);
             world.run_for_ms(1_000);
         }
         let counts = [
@@ -142,7 +148,7 @@ fn enable_metadata_request_for_another_flow_on_the_same_port_is_rejected() {
         ];
         assert_eq!(counts.map(|it| path_counter(&world.branch, it)), [0, 0, 2]);
         assert!(world.connection_works(40_000, seen));
-        assert_eq!(world.take_metadata_flags(), [false; 2]);
+        assert_eq!(world.take_has_metadata_per_frame(), [false; 2]);
     }
 }
 
@@ -173,7 +179,7 @@ fn out_of_band_message_copied_to_another_source_address_is_rejected() {
 fn first_packet_replayed_from_another_endpoint_does_not_hijack_the_session() {
     let mut world = TestNetwork::new(SiteSettings::default());
     let seen = world.connect(40_000);
-    let first = world.waypoint_frames[0].clone();
+    let first = world.svr_session_frames[0].clone();
     let thief = Endpoint::new([203, 0, 113, 66].into(), 6_666);
     let stolen = with_endpoints(&first, thief, flow_key_of(&first.frame).dst);
     let neighbour = with_endpoints(
@@ -236,8 +242,8 @@ fn replayed_hello_neither_keeps_a_path_up_nor_changes_its_endpoint() {
 
 #[test]
 fn metadata_requests_go_only_to_known_peers_and_are_rate_limited() {
-    let (mut world, _) = capture_enable_metadata();
-    let plain = world.waypoint_frames[0].clone();
+    let (mut world, _) = capture_enable_metadata_request();
+    let plain = world.svr_session_frames[0].clone();
     let flow = flow_key_of(&plain.frame);
     world.run_for_ms(2_000);
     let attacker = Endpoint::new([203, 0, 113, 66].into(), 6_666);
@@ -295,7 +301,7 @@ fn metadata_signed_for_another_router_is_rejected_despite_a_shared_key() {
     let mut world = TestNetwork::new(SiteSettings::default());
     let mut plan = world.sites.hub_plan();
     let peers = std::sync::Arc::make_mut(&mut plan.peers);
-    peers.name = "other".into();
+    peers.peering_name = "other".into();
     world.hub.reconfigure(plan);
     world.run_for_ms(10);
     assert!(

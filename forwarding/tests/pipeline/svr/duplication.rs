@@ -4,9 +4,10 @@ use forwarding::PathCounter;
 use svr::Resiliency;
 use types::Endpoint;
 
-use super::sites::{HUB_SPARE, SiteSettings};
+use super::sites::{HUB_SPARE_PATH_IP, SiteSettings};
 use super::world::{
-    TestNetwork, client_to_server, flow_key_of, path_counter, payload_of, server_to, single_frame,
+    TestNetwork, client_to_server, flow_key_of, from_server_to, path_counter, payload_of,
+    single_frame,
 };
 use crate::support::{CLIENT, CLIENT_MAC, DMZ_HOST, DMZ_MAC, LAN_VIRTUAL_MAC};
 
@@ -30,9 +31,9 @@ fn duplicated_session_is_offloaded_only_while_a_single_path_is_up() {
     assert!(world.branch.take_offloaded().is_empty() && world.hub.take_offloaded().is_empty());
     world.drop_filter = Box::new(|it| it.is_on_spare_path);
     world.run_for_ms(400);
-    world.take_metadata_flags();
+    world.take_has_metadata_per_frame();
     exchange_datagrams(&mut world, seen, 2);
-    assert_eq!(world.take_metadata_flags(), [false; 4]);
+    assert_eq!(world.take_has_metadata_per_frame(), [false; 4]);
     assert_eq!(
         [
             world.branch.take_offloaded().len(),
@@ -102,7 +103,7 @@ fn pings_are_duplicated_but_tcp_and_large_datagrams_are_not() {
     assert_eq!(counts.map(|it| path_counter(&world.branch, it)), [1, 1]);
     for _ in 0..2 {
         single_frame(world.send_from_client(client_to_server().echo(true, 9, b"ping")));
-        single_frame(world.send_from_server(server_to(CLIENT).echo(false, 9, b"ping")));
+        single_frame(world.send_from_server(from_server_to(CLIENT).echo(false, 9, b"ping")));
         world.drop_filter = Box::new(|it| !it.is_on_spare_path);
     }
 }
@@ -130,9 +131,10 @@ fn duplicate_is_sent_while_the_primary_paths_neighbor_is_unresolved() {
         .shared
         .neighbors
         .store(std::sync::Arc::default());
-    world
-        .branch
-        .set_neighbors(&[(1, CLIENT, CLIENT_MAC), (3, HUB_SPARE, LAN_VIRTUAL_MAC)]);
+    world.branch.set_neighbors(&[
+        (1, CLIENT, CLIENT_MAC),
+        (3, HUB_SPARE_PATH_IP, LAN_VIRTUAL_MAC),
+    ]);
     world.branch.start_batch();
     exchange_datagrams(&mut world, seen, 60);
 }
@@ -142,7 +144,7 @@ fn datagram_replayed_after_an_idle_period_is_not_delivered_again() {
     let (mut world, seen) = open_duplicated_session(false);
     exchange_datagrams(&mut world, seen, 1);
     let (captured, before) = (
-        world.waypoint_frames.pop().unwrap(),
+        world.svr_session_frames.pop().unwrap(),
         path_counter(&world.hub, PathCounter::DuplicateEliminated),
     );
     world.run_for_ms(2_500);
@@ -166,7 +168,7 @@ fn open_duplicated_session(hub_source_nat: bool) -> (TestNetwork, Endpoint) {
     ))
     .src;
     single_frame(
-        world.send_from_server(server_to(&seen.ip.to_string()).udp(5_060, seen.port, b"yes?")),
+        world.send_from_server(from_server_to(&seen.ip.to_string()).udp(5_060, seen.port, b"yes?")),
     );
     (world, seen)
 }
@@ -175,7 +177,7 @@ fn open_duplicated_session(hub_source_nat: bool) -> (TestNetwork, Endpoint) {
 #[track_caller]
 fn exchange_datagrams(world: &mut TestNetwork, seen: Endpoint, times: usize) {
     for _ in 0..times {
-        let down = server_to(&seen.ip.to_string()).udp(5_060, seen.port, b"down");
+        let down = from_server_to(&seen.ip.to_string()).udp(5_060, seen.port, b"down");
         assert_eq!(
             payload_of(&single_frame(world.send_from_server(down))),
             b"down"

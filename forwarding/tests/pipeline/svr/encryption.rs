@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use forwarding::{Outcome, PathCounter};
-use svr::{RecoveryDetection, Resiliency};
+use svr::{LostSessionDetection, Resiliency};
 use types::{DropReason, Endpoint};
 use wire::Payload;
 use wire::icmp::ErrorKind;
@@ -14,7 +14,7 @@ use wire::svr::{Attributes, Capabilities, MetadataBlock, has_cookie};
 use super::sites::{BRANCH_IP, NAT_PUBLIC_IP, SiteSettings};
 use super::world::{
     ACK, LinkFrame, PRIVATE_PAYLOAD, SYN, TestNetwork, client_segment, client_to_server,
-    flow_key_of, parse_ip_packet, path_counter, payload_of, server_segment, server_to,
+    flow_key_of, from_server_to, parse_ip_packet, path_counter, payload_of, server_segment,
     single_frame,
 };
 use crate::support::frames::{FrameBuilder, icmp_error_body};
@@ -46,7 +46,7 @@ fn capture_wan_frame(world: &mut TestNetwork) -> LinkFrame {
         )))),
         PRIVATE_PAYLOAD
     );
-    world.waypoint_frames.last().unwrap().clone()
+    world.svr_session_frames.last().unwrap().clone()
 }
 
 fn commit_secrets(world: &mut TestNetwork, at_hub: bool, secrets: &[&'static str]) {
@@ -121,10 +121,10 @@ fn altered_repeated_and_unencrypted_packets_are_dropped() {
 
 #[test]
 fn a_receiver_without_its_replay_window_refuses_earlier_packets() {
-    for is_time_based in [true, false] {
+    for signatures_expire in [true, false] {
         for lose in [TestNetwork::clear_hub_sessions, TestNetwork::restart_hub] {
             let (mut world, seen) = network_with_connection(SiteSettings {
-                is_time_based,
+                signatures_expire,
                 ..encrypted_sites()
             });
             let sent = capture_wan_frame(&mut world);
@@ -134,7 +134,7 @@ fn a_receiver_without_its_replay_window_refuses_earlier_packets() {
             assert_eq!(world.inject_frame(sent), Err(DropReason::PayloadReplayed));
 
             single_frame(world.send_from_server(server_segment(seen, ACK, PRIVATE_PAYLOAD)));
-            let sent = world.waypoint_frames.last().unwrap().clone();
+            let sent = world.svr_session_frames.last().unwrap().clone();
             world.run_for_ms(50);
             world.replace_branch("branch", 2);
             for _ in 0..3 {
@@ -173,7 +173,7 @@ fn no_key_and_counter_repeat_across_takeover_dual_active_and_restart() {
         assert!((0..10).all(|_| world.connection_works(CLIENT_PORT, seen)));
     }
     let headers: Vec<_> = world
-        .waypoint_frames
+        .svr_session_frames
         .iter()
         .filter_map(|it| Header::read(payload_of(&it.frame)))
         .collect();
@@ -185,8 +185,8 @@ fn no_key_and_counter_repeat_across_takeover_dual_active_and_restart() {
 #[test]
 fn both_recovery_modes_rebuild_a_lost_session() {
     for recovery in [
-        RecoveryDetection::PacketBased,
-        RecoveryDetection::InactivityBased(Duration::from_secs(1)),
+        LostSessionDetection::PacketBased,
+        LostSessionDetection::InactivityBased(Duration::from_secs(1)),
     ] {
         let (mut world, seen) = network_with_connection(SiteSettings {
             recovery,
@@ -306,8 +306,9 @@ fn icmp_errors_from_the_remote_site_return_encrypted_to_the_client() {
     let delivered =
         single_frame(world.send_from_client(client_segment(CLIENT_PORT, ACK, PRIVATE_PAYLOAD)));
     let body = icmp_error_body(&delivered);
-    let error =
-        single_frame(world.send_from_server(server_to(&seen.ip.to_string()).icmp(3, 3, &body)));
+    let error = single_frame(
+        world.send_from_server(from_server_to(&seen.ip.to_string()).icmp(3, 3, &body)),
+    );
     assert_eq!(icmp_error_kind(&error), ErrorKind::Unreachable { code: 3 });
     assert!(
         world

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use forwarding::PathCounter;
-use svr::RecoveryDetection;
+use svr::LostSessionDetection;
 use types::DropReason;
 
 use super::sites::SiteSettings;
 use super::world::{
-    TestNetwork, client_to_server, flow_key_of, path_counter, server_to, single_frame,
+    TestNetwork, client_to_server, flow_key_of, from_server_to, path_counter, single_frame,
 };
 
 #[test]
@@ -18,21 +18,22 @@ fn a_replayed_first_packet_is_refused_in_every_hmac_mode() {
         TestNetwork::clear_hub_sessions,
         TestNetwork::restart_hub,
     ];
-    for (is_time_based, change) in changes.into_iter().flat_map(|it| [(true, it), (false, it)]) {
+    for (signatures_expire, change) in changes.into_iter().flat_map(|it| [(true, it), (false, it)])
+    {
         let mut world = TestNetwork::new(SiteSettings {
-            is_time_based,
-            recovery: RecoveryDetection::Disabled,
+            signatures_expire,
+            recovery: LostSessionDetection::Disabled,
             ..SiteSettings::default()
         });
         for _ in 0..2 {
             single_frame(world.send_from_client(client_to_server().udp(40_000, 53, b"once")));
         }
-        let first = std::mem::take(&mut world.waypoint_frames);
+        let first = std::mem::take(&mut world.svr_session_frames);
         world.run_for_ms(50);
         change(&mut world);
         for wait_ms in [0, 500, 12_000] {
             world.run_for_ms(wait_ms);
-            let is_expired = is_time_based && wait_ms > 6_000;
+            let is_expired = signatures_expire && wait_ms > 6_000;
             let reason = if is_expired {
                 DropReason::MetadataForged
             } else {
@@ -49,7 +50,7 @@ fn a_replayed_first_packet_is_refused_in_every_hmac_mode() {
 #[test]
 fn sessions_work_despite_clock_skew_when_signatures_are_not_time_based() {
     let mut world = TestNetwork::new(SiteSettings {
-        is_time_based: false,
+        signatures_expire: false,
         payload_secrets: vec!["one"],
         ..SiteSettings::default()
     });
@@ -73,10 +74,10 @@ fn keepalives_refresh_a_nat_binding_but_not_the_session() {
         (false, vec!["one"], 3),
         (false, vec![], 0),
     ] {
-        let keepalive = Some(Duration::from_secs(2));
+        let keepalive_interval = Some(Duration::from_secs(2));
         let mut world = TestNetwork::new(SiteSettings {
             has_nat,
-            keepalive,
+            keepalive_interval,
             payload_secrets,
             ..SiteSettings::default()
         });
@@ -85,13 +86,14 @@ fn keepalives_refresh_a_nat_binding_but_not_the_session() {
         ))
         .src;
         single_frame(
-            world.send_from_server(server_to(&seen.ip.to_string()).udp(5_060, seen.port, b"!")),
+            world
+                .send_from_server(from_server_to(&seen.ip.to_string()).udp(5_060, seen.port, b"!")),
         );
-        let binding = flow_key_of(&std::mem::take(&mut world.waypoint_frames)[0].frame);
+        let binding = flow_key_of(&std::mem::take(&mut world.svr_session_frames)[0].frame);
         world.run_for_ms(7_500);
         assert_eq!(
             world
-                .waypoint_frames
+                .svr_session_frames
                 .iter()
                 .filter(|it| flow_key_of(&it.frame) == binding)
                 .count(),

@@ -8,7 +8,7 @@ use wire::svr::COOKIE;
 use super::sites::{HUB_IP, NAT_PUBLIC_IP, SiteSettings};
 use super::world::{
     ACK, SYN, TestNetwork, client_segment, client_to_server, client_to_server_v6, flow_key_of,
-    parse_ip_packet, path_counter, payload_of, server_segment, server_to, single_frame,
+    from_server_to, parse_ip_packet, path_counter, payload_of, server_segment, single_frame,
 };
 use crate::support::{CLIENT, CLIENT_V6, from_client};
 
@@ -22,32 +22,32 @@ fn tcp_carries_metadata_only_in_syn_and_syn_ack() {
         (flow_key_of(&arrived), parse_ip_packet(&arrived).ttl),
         (flow_key_of(&syn), 62)
     );
-    let between = flow_key_of(&world.waypoint_frames[0].frame);
+    let between = flow_key_of(&world.svr_session_frames[0].frame);
     assert_eq!(
         [between.src.ip, between.dst.ip].map(|it| it.to_string()),
         [NAT_PUBLIC_IP, HUB_IP]
     );
     assert!(
-        !world.waypoint_frames[0]
+        !world.svr_session_frames[0]
             .frame
             .windows(5)
             .any(|it| it == b"staff")
     );
     single_frame(world.send_from_server(server_segment(flow_key_of(&syn).src, SYN | ACK, b"")));
     single_frame(world.send_from_client(client_segment(40_000, ACK, b"")));
-    assert_eq!(world.take_metadata_flags(), [true, true, false]);
+    assert_eq!(world.take_has_metadata_per_frame(), [true, true, false]);
 
     let full = client_segment(40_000, ACK, &[7; 1_460]);
     assert_eq!(
         single_frame(world.send_from_client(full.clone()))[34..],
         full[34..]
     );
-    assert_eq!(world.waypoint_frames[0].frame.len(), full.len());
+    assert_eq!(world.svr_session_frames[0].frame.len(), full.len());
     assert!(
         world.connection_works(40_000, flow_key_of(&syn).src)
             && world.connection_works(40_000, flow_key_of(&syn).src)
     );
-    assert_eq!(world.take_metadata_flags(), [false; 5]);
+    assert_eq!(world.take_has_metadata_per_frame(), [false; 5]);
     for bench in [&mut world.branch, &mut world.hub] {
         let offloaded = bench.take_offloaded();
         let is_offloaded = |key| {
@@ -68,8 +68,8 @@ fn tcp_carries_metadata_only_in_syn_and_syn_ack() {
 fn udp_and_echo_of_any_size_and_address_family_arrive_unchanged() {
     let mut world = TestNetwork::new(SiteSettings::default());
     for (client, server, at) in [
-        (client_to_server(), server_to(CLIENT), 34),
-        (client_to_server_v6(), server_to(CLIENT_V6), 54),
+        (client_to_server(), from_server_to(CLIENT), 34),
+        (client_to_server_v6(), from_server_to(CLIENT_V6), 54),
     ] {
         for (port, length) in (5_000..).zip([0, 1, 900, 1_000, 1_100, 1_444]) {
             let bytes = vec![0xd7; length];
@@ -81,7 +81,7 @@ fn udp_and_echo_of_any_size_and_address_family_arrive_unchanged() {
                 ),
             ] {
                 for _ in 0..3 {
-                    world.waypoint_frames.clear();
+                    world.svr_session_frames.clear();
                     assert_eq!(
                         single_frame(world.send_from_client(there.clone()))[at..],
                         there[at..],
@@ -95,11 +95,11 @@ fn udp_and_echo_of_any_size_and_address_family_arrive_unchanged() {
                 }
                 assert!(
                     world
-                        .waypoint_frames
+                        .svr_session_frames
                         .iter()
                         .all(|it| flow_key_of(&it.frame).protocol == Protocol::UDP)
                 );
-                assert_eq!(world.take_metadata_flags(), [false; 2], "{length}");
+                assert_eq!(world.take_has_metadata_per_frame(), [false; 2], "{length}");
             }
         }
     }
@@ -134,7 +134,7 @@ fn fragments_are_delivered_with_metadata_in_a_separate_packet() {
 #[test]
 fn datagram_that_overtakes_its_metadata_is_queued_until_a_timeout() {
     let mut world = TestNetwork::new(SiteSettings {
-        recovery: svr::RecoveryDetection::Disabled,
+        recovery: svr::LostSessionDetection::Disabled,
         ..SiteSettings::default()
     });
     let late = std::rc::Rc::new(std::cell::RefCell::new(Vec::new()));
@@ -189,7 +189,7 @@ fn metadata_handshake_completes_for_one_way_traffic() {
     for _ in 0..12 {
         single_frame(world.send_from_client(client_to_server().udp(5_000, 514, b"log")));
     }
-    let up = world.take_metadata_flags();
+    let up = world.take_has_metadata_per_frame();
     assert_eq!(
         (up[..9] == [true; 9], up[9..] == [false; 4]),
         (true, true),
@@ -198,11 +198,11 @@ fn metadata_handshake_completes_for_one_way_traffic() {
 
     single_frame(world.send_from_client(client_to_server().udp(5_001, 554, b"play")));
     for _ in 0..12 {
-        single_frame(world.send_from_server(server_to(CLIENT).udp(554, 5_001, b"video")));
+        single_frame(world.send_from_server(from_server_to(CLIENT).udp(554, 5_001, b"video")));
     }
     assert!(
         world
-            .take_metadata_flags()
+            .take_has_metadata_per_frame()
             .ends_with(&[true, false, false, false, false])
     );
 }
@@ -211,7 +211,7 @@ fn metadata_handshake_completes_for_one_way_traffic() {
 fn payload_starting_with_the_cookie_is_not_parsed_as_metadata() {
     let mut world = TestNetwork::new(SiteSettings::default());
     world.connect(40_000);
-    let captured = payload_of(&world.waypoint_frames[0].frame).to_vec();
+    let captured = payload_of(&world.svr_session_frames[0].frame).to_vec();
     for payload in [&COOKIE[..], &captured, &[COOKIE; 182].concat()] {
         let mut stream = Vec::<u8>::new();
         for segment in world.send_from_client(client_segment(40_000, ACK, payload)) {
@@ -231,7 +231,7 @@ fn payload_starting_with_the_cookie_is_not_parsed_as_metadata() {
             );
             assert_eq!(
                 payload_of(&single_frame(
-                    world.send_from_server(server_to(CLIENT).udp(53, 5_000, payload))
+                    world.send_from_server(from_server_to(CLIENT).udp(53, 5_000, payload))
                 )),
                 payload
             );
@@ -280,7 +280,7 @@ fn icmp_errors_from_the_hub_and_the_server_reach_the_client() {
     let expired = single_frame(std::mem::take(&mut world.received_by_client));
     let arrived =
         single_frame(world.send_from_client(client_to_server().udp(5_000, 53, b"there?")));
-    let refused = single_frame(world.send_from_server(server_to(CLIENT).icmp(
+    let refused = single_frame(world.send_from_server(from_server_to(CLIENT).icmp(
         3,
         3,
         &[&[0; 4], &arrived[14..]].concat(),
@@ -338,14 +338,14 @@ fn svr_sessions_keep_working_during_resharding() {
     let all: Vec<_> = (40_000..40_050)
         .map(|port| (port, world.connect(port)))
         .collect();
-    world.take_metadata_flags();
+    world.take_has_metadata_per_frame();
     world.branch.begin_resharding(5);
     world.hub.begin_resharding(2);
     assert!(
         all.iter()
             .all(|(port, seen)| world.connection_works(*port, *seen))
     );
-    assert_eq!(world.take_metadata_flags(), [false; 100]);
+    assert_eq!(world.take_has_metadata_per_frame(), [false; 100]);
 }
 
 #[test]

@@ -5,14 +5,14 @@ use std::time::Duration;
 use forwarding::PathCounter;
 use forwarding::stats::sessions::Modification;
 use session::table::OffloadUsage;
-use svr::{RecoveryDetection, Resiliency, Sla, Status};
+use svr::{LostSessionDetection, Resiliency, Sla, Status};
 use types::{Direction, DropReason, TrafficCounts};
-use wire::svr::{PORT, is_hello};
+use wire::svr::{PORT, is_peer_bfd_hello};
 
 use super::sites::SiteSettings;
 use super::world::{
-    ACK, SYN, TestNetwork, client_segment, client_to_server, flow_key_of, path_counter,
-    path_statuses, payload_of, server_segment, server_to, single_frame, uses_spare_path,
+    ACK, SYN, TestNetwork, client_segment, client_to_server, flow_key_of, from_server_to,
+    path_counter, path_statuses, payload_of, server_segment, single_frame, uses_spare_path,
 };
 use crate::support::CLIENT;
 
@@ -28,7 +28,7 @@ fn sessions_fail_over_from_a_dead_path_and_do_not_revert() {
     let mut world = network_with_resiliency(Resiliency::Failover);
     let seen = [world.connect(40_000), world.connect(40_001)];
     single_frame(world.send_from_client(client_to_server().udp(5_000, 554, b"play")));
-    single_frame(world.send_from_server(server_to(CLIENT).udp(554, 5_000, b"video")));
+    single_frame(world.send_from_server(from_server_to(CLIENT).udp(554, 5_000, b"video")));
     world.drop_filter = Box::new(|it| !it.is_on_spare_path);
     world.run_for_ms(400);
     assert_eq!(
@@ -60,7 +60,7 @@ fn sessions_fail_over_from_a_dead_path_and_do_not_revert() {
             .all(|it| it.counters.latencies.get().count() > 0)
     );
 
-    single_frame(world.send_from_server(server_to(CLIENT).udp(554, 5_000, b"video")));
+    single_frame(world.send_from_server(from_server_to(CLIENT).udp(554, 5_000, b"video")));
     assert!(uses_spare_path(&mut world, 40_000));
     // The server's segment is lost, but triggers the move, so that the next one arrives.
     assert!(
@@ -90,14 +90,14 @@ fn fast_path_counters_are_kept_when_a_session_changes_path() {
     let seen = world.connect(40_000);
     assert!(world.connection_works(40_000, seen) && world.connection_works(40_000, seen));
     world.branch.out.fast_path_usage = OffloadUsage {
-        volume: TrafficCounts::packet(1_000_000),
+        volume: TrafficCounts::single_packet(1_000_000),
         last_packet_at: Some(world.branch.now),
     };
     world.drop_filter = Box::new(|it| !it.is_on_spare_path);
     world.run_for_ms(400);
     let mut sessions = world.branch.shards.iter().flat_map(|it| it.table().iter());
     let (_, session) = sessions.next().unwrap();
-    let megabytes = |direction| session.volume(direction).bytes / 1_000_000;
+    let megabytes = |direction| session.traffic_counts(direction).bytes / 1_000_000;
     assert_eq!(
         [Direction::Forward, Direction::Reverse].map(megabytes),
         [1, 1]
@@ -122,8 +122,8 @@ fn revertible_failover_moves_sessions_back_after_the_hold_down() {
 fn server_traffic_follows_a_session_that_moves_off_a_working_path() {
     // The branch notifies the hub of the move. If that message is lost, session recovery detects the move.
     for (recovery, is_notified) in [
-        (RecoveryDetection::Disabled, true),
-        (RecoveryDetection::PacketBased, false),
+        (LostSessionDetection::Disabled, true),
+        (LostSessionDetection::PacketBased, false),
     ] {
         let resiliency = Resiliency::RevertibleFailover;
         let mut world = TestNetwork::new(SiteSettings {
@@ -140,7 +140,7 @@ fn server_traffic_follows_a_session_that_moves_off_a_working_path() {
         world.drop_filter = Box::new(|_| false);
         world.send_from_server(server_segment(seen, ACK, b"on the former waypoints"));
         single_frame(world.send_from_server(server_segment(seen, ACK, b"on the new ones")));
-        assert!(!world.waypoint_frames.last().unwrap().is_on_spare_path);
+        assert!(!world.svr_session_frames.last().unwrap().is_on_spare_path);
     }
 }
 
@@ -249,9 +249,9 @@ fn sessions_survive_removal_of_an_adjacency_added_at_runtime() {
     assert!(!uses_spare_path(&mut world, 40_000));
     keep(&mut world, 2..3);
     assert!(uses_spare_path(&mut world, 40_000) && world.connection_works(40_000, seen));
-    world.take_metadata_flags();
+    world.take_has_metadata_per_frame();
     assert!(world.connection_works(40_000, seen));
-    assert_eq!(world.take_metadata_flags(), [false; 2]);
+    assert_eq!(world.take_has_metadata_per_frame(), [false; 2]);
 }
 
 #[test]
@@ -301,7 +301,7 @@ fn connection_idle_since_a_path_move_survives_a_takeover() {
 #[test]
 fn unacknowledged_path_moves_are_throttled_and_retransmitted() {
     let mut world = TestNetwork::new(SiteSettings {
-        recovery: RecoveryDetection::Disabled,
+        recovery: LostSessionDetection::Disabled,
         ..SiteSettings::default()
     });
     for port in 1..=6_000 {
@@ -330,7 +330,7 @@ fn move_to_a_path_without_nat_replicates_a_single_change() {
     ))
     .src;
     single_frame(
-        world.send_from_server(server_to(&seen.ip.to_string()).udp(53, seen.port, b"answer")),
+        world.send_from_server(from_server_to(&seen.ip.to_string()).udp(53, seen.port, b"answer")),
     );
     world.drop_filter = Box::new(|it| {
         !it.is_on_spare_path || !it.to_hub && flow_key_of(&it.frame).dst.port != PORT
@@ -341,10 +341,10 @@ fn move_to_a_path_without_nat_replicates_a_single_change() {
     }
     assert_eq!(world.branch.take_changes().len(), 1);
     world.drop_filter = Box::new(|it| !it.is_on_spare_path);
-    world.waypoint_frames.clear();
+    world.svr_session_frames.clear();
     world.run_for_ms(1_000);
     assert!(
-        world.waypoint_frames.iter().any(|it| !it.to_hub),
+        world.svr_session_frames.iter().any(|it| !it.to_hub),
         "the hub has not acknowledged it"
     );
     assert_eq!(world.branch.take_changes(), []);
@@ -394,9 +394,9 @@ fn is_hello_distinguishes_hellos_from_other_peer_messages() {
     let all = world
         .control_frames
         .iter()
-        .chain(&world.waypoint_frames)
+        .chain(&world.svr_session_frames)
         .filter(|it| it.to_hub);
-    let (found, others): (Vec<_>, Vec<_>) = all.partition(|it| is_hello(&it.frame));
+    let (found, others): (Vec<_>, Vec<_>) = all.partition(|it| is_peer_bfd_hello(&it.frame));
     assert_eq!(found.len() as u64, hellos);
     assert!(
         others

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use forwarding::PathCounter;
-use svr::{RecoveryDetection, Status};
+use svr::{LostSessionDetection, Status};
 use types::{DropReason, Endpoint};
 use wire::Payload;
 
@@ -13,11 +13,11 @@ use super::world::{
     payload_of, server_segment, single_frame,
 };
 
-const INACTIVITY_RECOVERY: RecoveryDetection =
-    RecoveryDetection::InactivityBased(Duration::from_secs(1));
+const INACTIVITY_RECOVERY: LostSessionDetection =
+    LostSessionDetection::InactivityBased(Duration::from_secs(1));
 
 fn network_with_connections(
-    recovery: RecoveryDetection,
+    recovery: LostSessionDetection,
     count: u16,
 ) -> (TestNetwork, Vec<(u16, Endpoint)>) {
     let mut world = TestNetwork::new(SiteSettings {
@@ -28,13 +28,13 @@ fn network_with_connections(
     let all = (40_000..40_000 + count)
         .map(|port| (port, world.connect(port)))
         .collect();
-    world.take_metadata_flags();
+    world.take_has_metadata_per_frame();
     (world, all)
 }
 
 #[test]
 fn restarted_hub_recovers_all_sessions_without_data_traffic() {
-    for recovery in [RecoveryDetection::PacketBased, INACTIVITY_RECOVERY] {
+    for recovery in [LostSessionDetection::PacketBased, INACTIVITY_RECOVERY] {
         let (mut world, all) = network_with_connections(recovery, 300);
         world.restart_hub();
         // The hub cannot reach a branch behind NAT until the branch sends a hello.
@@ -55,7 +55,7 @@ fn restarted_hub_recovers_all_sessions_without_data_traffic() {
 
 #[test]
 fn sessions_stay_lost_when_recovery_is_disabled() {
-    let (mut world, all) = network_with_connections(RecoveryDetection::Disabled, 3);
+    let (mut world, all) = network_with_connections(LostSessionDetection::Disabled, 3);
     world.restart_hub();
     world.run_for_ms(3_000);
     assert!(
@@ -73,7 +73,7 @@ fn sessions_stay_lost_when_recovery_is_disabled() {
 
 #[test]
 fn lost_session_recovery_metadata_is_retransmitted() {
-    let (mut world, _) = network_with_connections(RecoveryDetection::PacketBased, 20);
+    let (mut world, _) = network_with_connections(LostSessionDetection::PacketBased, 20);
     let mut left = 30;
     world.drop_filter = Box::new(move |it| {
         let is_context = it.to_hub && payload_of(&it.frame).len() > 200;
@@ -93,7 +93,7 @@ fn lost_session_recovery_metadata_is_retransmitted() {
 
 #[test]
 fn packet_based_recovery_loses_one_packet_and_takes_one_round_trip() {
-    let (mut world, all) = network_with_connections(RecoveryDetection::PacketBased, 1);
+    let (mut world, all) = network_with_connections(LostSessionDetection::PacketBased, 1);
     world.clear_hub_sessions();
     assert!(
         world
@@ -101,18 +101,19 @@ fn packet_based_recovery_loses_one_packet_and_takes_one_round_trip() {
             .is_empty()
     );
     // Segments that the routers generate carry the sequence numbers that a firewall on the path expects.
-    let numbers = world
-        .waypoint_frames
-        .iter()
-        .map(|it| match parse_ip_packet(&it.frame).payload {
-            Payload::Tcp { seq, ack, .. } => (it.to_hub, seq, ack),
-            _ => panic!(),
-        });
+    let numbers =
+        world
+            .svr_session_frames
+            .iter()
+            .map(|it| match parse_ip_packet(&it.frame).payload {
+                Payload::Tcp { seq, ack, .. } => (it.to_hub, seq, ack),
+                _ => panic!(),
+            });
     let (up, down) = ((true, 100, 900), (false, 900, 100));
     assert_eq!(numbers.collect::<Vec<_>>(), [up, down, up, down]);
     assert!(world.connection_works(all[0].0, all[0].1));
     assert_eq!(
-        world.take_metadata_flags(),
+        world.take_has_metadata_per_frame(),
         [false, true, true, true, false, false]
     );
     assert_eq!(
@@ -140,7 +141,7 @@ fn inactivity_based_recovery_starts_only_with_a_health_check() {
         .is_empty()
     {
         assert!(
-            lost < 13 && (lost > 9 || world.waypoint_frames.iter().all(|it| it.to_hub)),
+            lost < 13 && (lost > 9 || world.svr_session_frames.iter().all(|it| it.to_hub)),
             "{lost}"
         );
         lost += 1;
@@ -175,7 +176,11 @@ fn health_checks_come_from_the_sending_side_and_do_not_disrupt_a_live_session() 
         [2, 0]
     );
     assert_eq!(
-        world.take_metadata_flags().iter().filter(|it| **it).count(),
+        world
+            .take_has_metadata_per_frame()
+            .iter()
+            .filter(|it| **it)
+            .count(),
         4
     );
     assert_eq!(
@@ -200,7 +205,7 @@ fn fast_path_traffic_resets_the_inactivity_timer() {
 
 #[test]
 fn session_counts_as_lost_until_the_peer_acknowledges_its_context() {
-    let (mut world, _) = network_with_connections(RecoveryDetection::PacketBased, 1);
+    let (mut world, _) = network_with_connections(LostSessionDetection::PacketBased, 1);
     world.clear_hub_sessions();
     world.drop_filter = Box::new(|it| it.to_hub && payload_of(&it.frame).len() > 200);
     world.send_from_client(client_segment(40_000, ACK, b"lost"));
@@ -225,7 +230,7 @@ fn session_counts_as_lost_until_the_peer_acknowledges_its_context() {
 
 #[test]
 fn takeover_within_a_cluster_needs_no_session_metadata() {
-    let (mut world, all) = network_with_connections(RecoveryDetection::PacketBased, 50);
+    let (mut world, all) = network_with_connections(LostSessionDetection::PacketBased, 50);
     world.replace_branch("branch", 2);
     assert!(
         world.branch.take_offloaded().len() >= 100,
@@ -239,8 +244,13 @@ fn takeover_within_a_cluster_needs_no_session_metadata() {
         world.run_for_ms(200);
         assert_eq!(path_statuses(&world.hub), [Status::Up; 3]);
     }
-    assert!(world.waypoint_frames.iter().all(|it| !it.is_on_spare_path));
-    assert_eq!(world.take_metadata_flags(), [false; 500]);
+    assert!(
+        world
+            .svr_session_frames
+            .iter()
+            .all(|it| !it.is_on_spare_path)
+    );
+    assert_eq!(world.take_has_metadata_per_frame(), [false; 500]);
     assert_eq!(path_counter(&world.hub, PathCounter::PeerRestart), 0);
     assert_eq!(
         path_counter(&world.branch, PathCounter::SessionRecovered),
@@ -249,7 +259,7 @@ fn takeover_within_a_cluster_needs_no_session_metadata() {
     // The new node's waypoint ports do not collide with those of inherited sessions.
     let seen = world.connect(41_000);
     assert_eq!(
-        flow_key_of(&world.waypoint_frames[0].frame).src.port % 4,
+        flow_key_of(&world.svr_session_frames[0].frame).src.port % 4,
         1,
         "translated from a multiple of 4"
     );
@@ -258,7 +268,7 @@ fn takeover_within_a_cluster_needs_no_session_metadata() {
 
 #[test]
 fn node_that_takes_over_without_sessions_recovers_them_from_the_hub() {
-    let (mut world, all) = network_with_connections(RecoveryDetection::PacketBased, 50);
+    let (mut world, all) = network_with_connections(LostSessionDetection::PacketBased, 50);
     let _never_replicated = world.branch.take_changes();
     world.replace_branch("branch", 2);
     world.run_for_ms(100);
@@ -271,7 +281,7 @@ fn node_that_takes_over_without_sessions_recovers_them_from_the_hub() {
 
 #[test]
 fn hub_restart_during_a_branch_takeover_recovers_each_session_once() {
-    let (mut world, all) = network_with_connections(RecoveryDetection::PacketBased, 50);
+    let (mut world, all) = network_with_connections(LostSessionDetection::PacketBased, 50);
     world.drop_filter = Box::new(|_| true);
     world.replace_branch("branch", 2);
     world.run_for_ms(100);
@@ -294,7 +304,7 @@ fn hub_restart_during_a_branch_takeover_recovers_each_session_once() {
 fn hole_punching_lets_a_restarted_hub_reach_a_branch_behind_nat_at_once() {
     // The longer outages take BFD down, after which it sends only one packet per second.
     for away in [120, 170, 450, 2_200, 50_000] {
-        let (mut world, _) = network_with_connections(RecoveryDetection::PacketBased, 1);
+        let (mut world, _) = network_with_connections(LostSessionDetection::PacketBased, 1);
         world.drop_filter = Box::new(|it| !it.is_on_spare_path);
         world.sites.resiliency = svr::Resiliency::None;
         world.branch.reconfigure(world.sites.branch_plan(1));
@@ -329,7 +339,7 @@ fn only_a_router_behind_nat_hole_punches_and_for_a_limited_time() {
 
 #[test]
 fn replacement_branch_router_recovers_sessions_from_the_hub() {
-    for recovery in [RecoveryDetection::PacketBased, INACTIVITY_RECOVERY] {
+    for recovery in [LostSessionDetection::PacketBased, INACTIVITY_RECOVERY] {
         let (mut world, all) = network_with_connections(recovery, 50);
         world.replace_branch("second", 1);
         world.run_for_ms(100);
@@ -343,7 +353,7 @@ fn replacement_branch_router_recovers_sessions_from_the_hub() {
 
 #[test]
 fn midstream_packet_recovers_a_connection_known_to_the_hub_and_resets_others() {
-    let (mut world, all) = network_with_connections(RecoveryDetection::PacketBased, 1);
+    let (mut world, all) = network_with_connections(LostSessionDetection::PacketBased, 1);
     world.replace_branch("second", 1);
     world.branch.take_sent();
     assert_eq!(
@@ -375,8 +385,8 @@ fn midstream_packet_recovers_a_connection_known_to_the_hub_and_resets_others() {
 
 #[test]
 fn nat_rebinding_loses_only_one_packet() {
-    let (mut world, all) = network_with_connections(RecoveryDetection::PacketBased, 1);
-    world.nat_port_mask = 0x8003;
+    let (mut world, all) = network_with_connections(LostSessionDetection::PacketBased, 1);
+    world.nat_port_xor = 0x8003;
     assert!(
         world
             .send_from_client(client_segment(40_000, ACK, b"lost"))
@@ -393,10 +403,10 @@ fn nat_rebinding_loses_only_one_packet() {
 
 #[test]
 fn download_continues_after_a_nat_changes_the_branchs_ports() {
-    for recovery in [RecoveryDetection::PacketBased, INACTIVITY_RECOVERY] {
+    for recovery in [LostSessionDetection::PacketBased, INACTIVITY_RECOVERY] {
         let (mut world, all) = network_with_connections(recovery, 1);
         let (port, seen) = all[0];
-        world.nat_port_mask = 0x8003;
+        world.nat_port_xor = 0x8003;
         world.run_for_ms(300);
         assert!(
             world
@@ -405,9 +415,9 @@ fn download_continues_after_a_nat_changes_the_branchs_ports() {
         );
         assert!(world.connection_works(port, seen), "{recovery:?}");
         world.run_for_ms(300);
-        world.take_metadata_flags();
+        world.take_has_metadata_per_frame();
         assert!(world.connection_works(port, seen));
-        assert_eq!(world.take_metadata_flags(), [false; 2]);
+        assert_eq!(world.take_has_metadata_per_frame(), [false; 2]);
     }
 }
 
@@ -434,20 +444,20 @@ fn unanswered_health_checks_make_the_initiator_reopen_firewall_state() {
 
 #[test]
 fn recovered_session_keeps_its_established_idle_timeout() {
-    let (mut world, all) = network_with_connections(RecoveryDetection::PacketBased, 1);
+    let (mut world, all) = network_with_connections(LostSessionDetection::PacketBased, 1);
     world.restart_hub();
     world.run_for_ms(15_000);
     world.replace_branch("second", 1);
     world.run_for_ms(15_000);
-    world.take_metadata_flags();
+    world.take_has_metadata_per_frame();
     assert!(world.connection_works(all[0].0, all[0].1));
-    assert_eq!(world.take_metadata_flags(), [false; 2]);
+    assert_eq!(world.take_has_metadata_per_frame(), [false; 2]);
 }
 
 #[test]
 fn download_recovers_when_the_hub_restarts_during_a_path_move() {
     for is_spare in [false, true] {
-        let (mut world, all) = network_with_connections(RecoveryDetection::PacketBased, 1);
+        let (mut world, all) = network_with_connections(LostSessionDetection::PacketBased, 1);
         if !is_spare {
             world.drop_filter = Box::new(|it| !it.is_on_spare_path);
             world.run_for_ms(400);
@@ -474,7 +484,7 @@ fn download_recovers_when_the_hub_restarts_during_a_path_move() {
 
 #[test]
 fn session_metadata_is_retransmitted_until_the_restarted_hub_has_a_route() {
-    let (mut world, all) = network_with_connections(RecoveryDetection::PacketBased, 1);
+    let (mut world, all) = network_with_connections(LostSessionDetection::PacketBased, 1);
     world.restart_hub();
     world.hub.reconfigure(forwarding::Plan {
         fib: std::sync::Arc::default(),
@@ -489,7 +499,7 @@ fn session_metadata_is_retransmitted_until_the_restarted_hub_has_a_route() {
 
 #[test]
 fn reopened_tcp_connection_sends_its_context_again() {
-    let (mut world, _) = network_with_connections(RecoveryDetection::Disabled, 1);
+    let (mut world, _) = network_with_connections(LostSessionDetection::Disabled, 1);
     single_frame(world.send_from_client(client_segment(40_000, 0x04, b"")));
     world.clear_hub_sessions();
     let seen = world.connect(40_000);

@@ -12,7 +12,7 @@ use fib::{Fib, Origin, Path, Target};
 use forwarding::Plan;
 use session::policy::{AccessRule, PolicyInput, Route, Scope, ServiceInput, TransportEnforcement};
 use svr::{
-    PathPlan, PathPreference, PathTimers, RecoveryDetection, Resiliency, SecurityPolicy, Sla,
+    LostSessionDetection, PathPlan, PathPreference, PathTimers, Resiliency, SecurityPolicy, Sla,
 };
 use types::{Giid, InterfaceAddress, Name, NodeId};
 use wire::svr::MetadataKey;
@@ -25,14 +25,14 @@ pub(super) const HUB_IP: &str = "203.0.113.2";
 pub(super) const NAT_PUBLIC_IP: &str = "203.0.113.7";
 pub(super) const BRANCH_V6: &str = "2001:db8:2::1";
 pub(super) const HUB_V6: &str = "2001:db8:2::2";
-pub(super) const BRANCH_SPARE: &str = "198.19.0.1";
-pub(super) const HUB_SPARE: &str = "198.19.0.2";
+pub(super) const BRANCH_SPARE_PATH_IP: &str = "198.19.0.1";
+pub(super) const HUB_SPARE_PATH_IP: &str = "198.19.0.2";
 
 /// The settings of the branch and the hub that vary between tests.
 #[derive(Clone, Debug)]
 pub(super) struct SiteSettings {
     pub workers: usize,
-    pub recovery: RecoveryDetection,
+    pub recovery: LostSessionDetection,
     pub resiliency: Resiliency,
     pub sla: Option<Sla>,
     /// Whether the first path's IPv4 traffic passes through a NAT.
@@ -48,8 +48,8 @@ pub(super) struct SiteSettings {
     /// The waypoint port range of each path.
     pub waypoint_ports: core::ops::RangeInclusive<u16>,
     pub max_waypoints: usize,
-    pub is_time_based: bool,
-    pub keepalive: Option<Duration>,
+    pub signatures_expire: bool,
+    pub keepalive_interval: Option<Duration>,
     /// The payload encryption secrets; the services are encrypted if there are any.
     pub payload_secrets: Vec<&'static str>,
 }
@@ -58,7 +58,7 @@ impl Default for SiteSettings {
     fn default() -> Self {
         Self {
             workers: 3,
-            recovery: RecoveryDetection::PacketBased,
+            recovery: LostSessionDetection::PacketBased,
             resiliency: Resiliency::Failover,
             sla: None,
             has_nat: true,
@@ -68,8 +68,8 @@ impl Default for SiteSettings {
             key_ids: vec![1],
             waypoint_ports: 16_384..=65_535,
             max_waypoints: 50_000,
-            is_time_based: true,
-            keepalive: None,
+            signatures_expire: true,
+            keepalive_interval: None,
             payload_secrets: Vec::new(),
         }
     }
@@ -79,14 +79,14 @@ impl SiteSettings {
     pub(super) fn branch_plan(&self, node: u8) -> Plan {
         let preference = PathPreference {
             peers: vec!["hub".into()],
-            vector_costs: vec![("v2".into(), Some(1))],
+            path_label_costs: vec![("v2".into(), Some(1))],
             sla: self.sla,
             resiliency: self.resiliency,
         };
         let addresses = [
             &["192.0.2.1", "2001:db8:1::1"][..],
             &[BRANCH_IP, BRANCH_V6],
-            &[BRANCH_SPARE],
+            &[BRANCH_SPARE_PATH_IP],
         ];
         let mut plan = router_plan(
             node,
@@ -99,7 +99,7 @@ impl SiteSettings {
         let paths = [
             (2, BRANCH_IP, HUB_IP),
             (2, BRANCH_V6, HUB_V6),
-            (3, BRANCH_SPARE, HUB_SPARE),
+            (3, BRANCH_SPARE_PATH_IP, HUB_SPARE_PATH_IP),
         ];
         plan.peers = self.svr_plan(["branch", self.branch_router_name, "hub"], paths);
         plan
@@ -107,7 +107,7 @@ impl SiteSettings {
 
     pub(super) fn hub_plan(&self) -> Plan {
         let addresses = [
-            &[HUB_SPARE][..],
+            &[HUB_SPARE_PATH_IP][..],
             &[HUB_IP, HUB_V6],
             &["198.51.100.1", "2001:db8:3::1"],
         ];
@@ -122,7 +122,7 @@ impl SiteSettings {
         let paths = [
             (2, HUB_IP, branch),
             (2, HUB_V6, BRANCH_V6),
-            (1, HUB_SPARE, BRANCH_SPARE),
+            (1, HUB_SPARE_PATH_IP, BRANCH_SPARE_PATH_IP),
         ];
         plan.peers = self.svr_plan(["hub", "hub", "branch"], paths);
         plan
@@ -139,7 +139,7 @@ impl SiteSettings {
             keys: keys
                 .map(|id| (*id, MetadataKey::derive(&format!("secret {id}"))))
                 .collect(),
-            is_time_based: self.is_time_based,
+            signatures_expire: self.signatures_expire,
             encrypts_attributes: true,
         });
         let path = |(giid, local, remote): (u16, &str, &str)| PathPlan {
@@ -149,11 +149,11 @@ impl SiteSettings {
             local: local.parse().unwrap(),
             remote: remote.parse().unwrap(),
             gateway: None,
-            vector: Some(format!("v{giid}").into()),
+            path_label: Some(format!("v{giid}").into()),
             cost: 0,
             responder_ports: self.waypoint_ports.clone(),
-            max_waypoints: self.max_waypoints,
-            nat_keepalive_interval: self.keepalive,
+            max_sessions: self.max_waypoints,
+            nat_keepalive_interval: self.keepalive_interval,
             timers: PathTimers {
                 desired_min_tx: Duration::from_millis(100),
                 required_min_rx: Duration::from_millis(100),
@@ -177,8 +177,8 @@ impl SiteSettings {
             encrypted_services: services
                 .map(|it| (it.into(), Arc::clone(&secrets)))
                 .collect(),
-            name: name.into(),
-            router: router.into(),
+            peering_name: name.into(),
+            router_name: router.into(),
             recovery: self.recovery,
             paths: paths.map(path).map(Arc::new).into(),
         })

@@ -34,7 +34,7 @@ fn new_sessions_use_the_next_path_while_one_is_at_its_session_limit() {
         let paths_taken = [1, 2, 3, 4, 5].map(|port| {
             world.send_from_client(client_segment(port, SYN, b""));
             world
-                .waypoint_frames
+                .svr_session_frames
                 .drain(..)
                 .next()
                 .map(|it| it.is_on_spare_path)

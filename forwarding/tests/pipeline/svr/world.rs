@@ -11,7 +11,8 @@ use wire::svr::{PORT, has_cookie};
 use wire::{IpPacket, rewrite};
 
 use super::sites::{
-    BRANCH_IP, BRANCH_SPARE, BRANCH_V6, HUB_IP, HUB_SPARE, HUB_V6, NAT_PUBLIC_IP, SiteSettings,
+    BRANCH_IP, BRANCH_SPARE_PATH_IP, BRANCH_V6, HUB_IP, HUB_SPARE_PATH_IP, HUB_V6, NAT_PUBLIC_IP,
+    SiteSettings,
 };
 use crate::support::frames::FrameBuilder;
 use crate::support::{
@@ -38,7 +39,7 @@ pub(super) struct TestNetwork {
     pub branch: TestBench,
     pub hub: TestBench,
     /// The frames delivered between session waypoints.
-    pub waypoint_frames: Vec<LinkFrame>,
+    pub svr_session_frames: Vec<LinkFrame>,
     /// The out-of-band frames delivered on the SVR control port, such as hellos and probes.
     pub control_frames: Vec<LinkFrame>,
     pub received_by_client: Vec<Vec<u8>>,
@@ -46,7 +47,7 @@ pub(super) struct TestNetwork {
     /// Returns `true` for each frame that the link should drop.
     pub drop_filter: Box<dyn FnMut(&LinkFrame) -> bool>,
     /// The simulated NAT translates ports by XOR with this value.
-    pub nat_port_mask: u16,
+    pub nat_port_xor: u16,
 }
 
 impl TestNetwork {
@@ -56,17 +57,17 @@ impl TestNetwork {
             branch: active_router(sites.branch_plan(1), None),
             hub: active_router(sites.hub_plan(), None),
             sites,
-            waypoint_frames: Vec::new(),
+            svr_session_frames: Vec::new(),
             control_frames: Vec::new(),
             received_by_client: Vec::new(),
             received_by_server: Vec::new(),
             drop_filter: Box::new(|_| false),
-            nat_port_mask: 0x8001,
+            nat_port_xor: 0x8001,
         };
         world.run_for_ms(6_000);
         assert_eq!(path_statuses(&world.branch), [Status::Up; 3]);
         assert_eq!(path_statuses(&world.hub), [Status::Up; 3]);
-        world.waypoint_frames.clear();
+        world.svr_session_frames.clear();
         world
     }
 
@@ -161,8 +162,8 @@ impl TestNetwork {
     }
 
     /// Takes the waypoint frames since the last call, and returns for each whether it carried metadata.
-    pub(super) fn take_metadata_flags(&mut self) -> Vec<bool> {
-        let crossed = self.waypoint_frames.drain(..);
+    pub(super) fn take_has_metadata_per_frame(&mut self) -> Vec<bool> {
+        let crossed = self.svr_session_frames.drain(..);
         crossed
             .map(|it| has_cookie(payload_of(&it.frame)))
             .collect()
@@ -238,7 +239,7 @@ impl TestNetwork {
             } else {
                 (&mut dst, BRANCH_IP)
             };
-            *end = Endpoint::new(address.parse().unwrap(), end.port ^ self.nat_port_mask);
+            *end = Endpoint::new(address.parse().unwrap(), end.port ^ self.nat_port_xor);
             rewrite::translate(&mut frame, &ip, src, dst).unwrap();
         }
         let crossing = LinkFrame {
@@ -250,7 +251,7 @@ impl TestNetwork {
             if is_out_of_band {
                 &mut self.control_frames
             } else {
-                &mut self.waypoint_frames
+                &mut self.svr_session_frames
             }
             .push(crossing.clone());
             let _counted = self.inject_frame(crossing);
@@ -274,13 +275,13 @@ fn standby_router(plan: Plan, former: Option<&TestBench>) -> TestBench {
     bench.set_neighbors(&[
         (1, CLIENT, CLIENT_MAC),
         (1, CLIENT_V6, CLIENT_MAC),
-        (1, BRANCH_SPARE, DMZ_DEVICE_MAC),
+        (1, BRANCH_SPARE_PATH_IP, DMZ_DEVICE_MAC),
         (2, BRANCH_IP, WAN_VIRTUAL_MAC),
         (2, HUB_IP, WAN_VIRTUAL_MAC),
         (2, NAT_PUBLIC_IP, WAN_VIRTUAL_MAC),
         (2, BRANCH_V6, WAN_VIRTUAL_MAC_V6),
         (2, HUB_V6, WAN_VIRTUAL_MAC_V6),
-        (3, HUB_SPARE, LAN_VIRTUAL_MAC),
+        (3, HUB_SPARE_PATH_IP, LAN_VIRTUAL_MAC),
         (3, DMZ_HOST, DMZ_MAC),
         (3, DMZ_HOST_V6, DMZ_MAC),
     ]);
@@ -296,7 +297,7 @@ pub(super) fn client_to_server_v6() -> FrameBuilder {
     FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC_V6, CLIENT_V6, DMZ_HOST_V6)
 }
 
-pub(super) fn server_to(to: &str) -> FrameBuilder {
+pub(super) fn from_server_to(to: &str) -> FrameBuilder {
     let from = if to.contains(':') {
         DMZ_HOST_V6
     } else {
@@ -310,12 +311,12 @@ pub(super) fn client_segment(port: u16, flags: u8, data: &[u8]) -> Vec<u8> {
 }
 
 pub(super) fn server_segment(to: Endpoint, flags: u8, data: &[u8]) -> Vec<u8> {
-    server_to(&to.ip.to_string()).tcp((443, to.port), flags, 900, 100, data)
+    from_server_to(&to.ip.to_string()).tcp((443, to.port), flags, 900, 100, data)
 }
 
 pub(super) fn uses_spare_path(world: &mut TestNetwork, port: u16) -> bool {
     single_frame(world.send_from_client(client_segment(port, ACK, b"where?")));
-    world.waypoint_frames.last().unwrap().is_on_spare_path
+    world.svr_session_frames.last().unwrap().is_on_spare_path
 }
 
 pub(super) fn path_statuses(bench: &TestBench) -> Vec<Status> {

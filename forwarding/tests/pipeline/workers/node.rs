@@ -20,7 +20,7 @@ use crate::support::{
 pub(crate) struct Node {
     pub(crate) devices: FakeDevices,
     pub(crate) handle: Handle,
-    pub(crate) gate: EpochGate,
+    pub(crate) epoch_fence: EpochGate,
     pub(crate) clock: Clock,
     pub(crate) events: Mailbox<Event>,
     subsystem: Subsystem,
@@ -32,14 +32,14 @@ impl Node {
     }
 
     pub(crate) fn start_on_devices(devices: FakeDevices, node: NodeId, workers: usize) -> Self {
-        let gate = EpochGate::closed();
+        let epoch_fence = EpochGate::closed();
         let clock = Clock::start();
         let (outlet, events) = runtime::mailbox::mailbox(1024);
         let mut subsystem = Subsystem::default();
         let handle = start_on_devices(
             Box::new(devices.clone()),
             plan(node, workers),
-            gate.clone().into(),
+            epoch_fence.clone().into(),
             clock,
             outlet,
             &mut subsystem,
@@ -51,7 +51,7 @@ impl Node {
         Self {
             devices,
             handle,
-            gate,
+            epoch_fence,
             clock,
             events,
             subsystem,
@@ -95,13 +95,13 @@ impl Node {
 
     /// Waits for the next frame that leaves by `device`.
     pub(crate) async fn next_frame(&self, device: &str) -> Vec<u8> {
-        self.next_frame_while(device, || ()).await
+        self.poll_for_frame(device, || ()).await
     }
 
     /// Sends `frame` into device `ingress`, and returns the next frame that leaves by device `egress`. On a busy
     /// machine the frame may time out in the queue between two processors; it is then sent again.
     pub(crate) async fn forward(&self, ingress: &str, frame: Vec<u8>, egress: &str) -> Vec<u8> {
-        self.next_frame_while(egress, self.send_with_retry(ingress, frame))
+        self.poll_for_frame(egress, self.send_with_retry(ingress, frame))
             .await
     }
 
@@ -136,7 +136,7 @@ impl Node {
             .sum()
     }
 
-    async fn next_frame_while(&self, device: &str, mut on_poll: impl FnMut()) -> Vec<u8> {
+    async fn poll_for_frame(&self, device: &str, mut on_poll: impl FnMut()) -> Vec<u8> {
         let mut frames = Vec::new();
         let wire = self.devices.wire(device);
         self.wait_until("a frame", || {

@@ -68,7 +68,7 @@ fn svr_hello_bypasses_a_full_af_xdp_queue() {
         behind.recv(&mut [0; 64]).unwrap(),
         wire::bfd::PACKET_LEN + COOKIE.len()
     );
-    assert_eq!(receiver.take_missed(), 3_000 - 2_048);
+    assert_eq!(receiver.take_kernel_drop_count(), 3_000 - 2_048);
 }
 
 /// Each frame that the program does not forward reaches the socket once, with its queueing time. Frames beyond the
@@ -86,10 +86,7 @@ fn af_xdp_socket_receives_the_frames_that_xdp_does_not_forward() {
         .redirect_to_xsk(bench.device, [VIRTUAL_MAC; 3])
         .unwrap();
     sender.send(&echo.request(0));
-    assert!(
-        sender.received_reply(),
-        "frames for other MAC addresses go to the kernel"
-    );
+    assert!(sender.received_reply(), "other MACs go to the kernel");
     let with_zero = [VIRTUAL_MAC, NEIGHBOR_MAC, MacAddr::ZERO];
     program.redirect_to_xsk(bench.device, with_zero).unwrap();
     sender.send(&echo.request(1));
@@ -117,7 +114,8 @@ fn af_xdp_socket_receives_the_frames_that_xdp_does_not_forward() {
             true
         });
         assert_eq!(count, 2_048, "in round {round}");
-        assert_eq!(receiver.take_missed(), 5_000 - count, "in round {round}");
+        let dropped = receiver.take_kernel_drop_count();
+        assert_eq!(dropped, 5_000 - count, "in round {round}");
     }
     let on_missing_queue = program.open_receiver(LOOPBACK_IFINDEX, 64, 64);
     assert!(on_missing_queue.unwrap().is_none());
@@ -133,7 +131,8 @@ fn af_xdp_socket_receives_the_frames_that_xdp_does_not_forward() {
         });
         assert_eq!(sender.received_reply(), frame > 1_784, "{frame} bytes");
     }
-    assert_eq!((lengths, receiver.take_missed()), (vec![1_784], 0));
+    assert_eq!(lengths, [1_784]);
+    assert_eq!(receiver.take_kernel_drop_count(), 0);
 
     drop(receiver);
     // A child process that another test has forked also holds the socket, until its `exec` closes it.

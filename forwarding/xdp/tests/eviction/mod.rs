@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use types::FlowKey;
-use xdp::Usage;
+use xdp::FlowUsage;
 
 use crate::naive::any_spec;
 use crate::rig::{FastPathBench, expected_output, proptest_runner, simplify_packet};
@@ -43,7 +43,7 @@ fn eviction_returns_each_flows_counters_and_leaves_other_flows() {
         assert_eq!(packets, (1..).take(count).collect::<Vec<u64>>());
         for usage in taken {
             assert!(usage.bytes >= usage.packets * 28 && usage.bytes % usage.packets == 0);
-            assert!(usage.idle.unwrap().as_secs() < 60);
+            assert!(usage.idle_time.unwrap().as_secs() < 60);
         }
         assert!(bench.forward_frame(stays).is_some());
         assert!(
@@ -51,13 +51,13 @@ fn eviction_returns_each_flows_counters_and_leaves_other_flows() {
                 .iter()
                 .all(|(frame, _)| bench.forward_frame(frame).is_none())
         );
-        assert_eq!(bench.flows.take(&named), vec![Usage::default(); count]);
+        assert_eq!(bench.flows.take(&named), vec![FlowUsage::default(); count]);
 
         // Pending insertions are written before the eviction.
         for (frame, key) in leave {
             bench.flows.put(&bench.make_flow(frame, *key, *key));
         }
-        assert_eq!(bench.flows.take(&named), vec![Usage::default(); count]);
+        assert_eq!(bench.flows.take(&named), vec![FlowUsage::default(); count]);
         bench.flows.flush().unwrap();
         assert!(
             leave

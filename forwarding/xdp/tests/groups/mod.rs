@@ -16,10 +16,10 @@ fn flow_needs_active_ingress_and_owner_groups_and_uses_no_standby_virtual_mac(
     let spec = sample_udp_packet();
     let (frame, key) = (spec.frame(), spec.key());
     let other = EpochGate::closed();
-    let words = bench.control.gate(GroupId::Third, Instant::START);
-    other.mirror_to(words.unwrap());
+    let words = bench.control.epoch_fence(GroupId::Third, Instant::START);
+    other.mirror_to_kernel(words.unwrap());
     let (active_group, standby_group) = (GroupId::First, GroupId::Third);
-    for ([ingress, owner, egress], source) in [
+    for ([ingress, session_owner, egress], source) in [
         ([standby_group, active_group, active_group], None),
         ([active_group, standby_group, active_group], None),
         (
@@ -28,9 +28,9 @@ fn flow_needs_active_ingress_and_owner_groups_and_uses_no_standby_virtual_mac(
         ),
     ] {
         let flow = Flow {
-            groups: FlowGroups {
+            redundancy_groups: FlowGroups {
                 ingress,
-                owner,
+                session_owner,
                 egress,
             },
             ..bench.make_flow(&frame, key, key)

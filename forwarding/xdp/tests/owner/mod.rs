@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use nix::sched::{CloneFlags, unshare};
-use xdp::{Mode, Program};
+use xdp::{AttachMode, Program};
 
 use crate::rig::LOOPBACK_IFINDEX;
 
@@ -28,7 +28,9 @@ fn xdp_program_is_detached_when_its_process_dies() {
     let load = || Program::load(64).expect("root may load programs").0;
     if std::env::var_os(CHILD_ENV_VAR).is_some() {
         let mut program = load();
-        program.attach(LOOPBACK_IFINDEX, Mode::Generic).unwrap();
+        program
+            .attach(LOOPBACK_IFINDEX, AttachMode::Generic)
+            .unwrap();
         println!("attached");
         // Block until this process or its parent is killed.
         let _end = std::io::stdin().read_line(&mut String::new());
@@ -50,14 +52,18 @@ fn xdp_program_is_detached_when_its_process_dies() {
     assert!(lines.any(|line| line.ends_with("attached")));
     let mut program = load();
     assert!(
-        program.attach(LOOPBACK_IFINDEX, Mode::Generic).is_err(),
+        program
+            .attach(LOOPBACK_IFINDEX, AttachMode::Generic)
+            .is_err(),
         "it is taken"
     );
     drop(other);
     // The kernel may need a moment to close a dead process's descriptors.
     let is_free = (0..100).any(|_| {
         std::thread::sleep(Duration::from_millis(10));
-        program.attach(LOOPBACK_IFINDEX, Mode::Generic).is_ok()
+        program
+            .attach(LOOPBACK_IFINDEX, AttachMode::Generic)
+            .is_ok()
     });
     assert!(is_free, "a dead process keeps the device");
 }

@@ -38,7 +38,8 @@ pub(crate) fn has_partial_checksum(frame: &[u8]) -> bool {
     let Ok(Frame::Ip(ip)) = parse(frame) else {
         return false;
     };
-    let adds_up = wire::checksum::transport(ip.src, ip.dst, ip.protocol, ip.l4(frame)) == Some(0);
+    let adds_up =
+        wire::checksum::transport_checksum(ip.src, ip.dst, ip.protocol, ip.l4(frame)) == Some(0);
     resembles_partial_checksum(frame) && !adds_up
 }
 

@@ -9,7 +9,8 @@ use types::{Endpoint, Epoch, EpochGate, FlowKey, GroupId, Instant, MacAddr, Prot
 use wire::packet::{Frame, parse};
 use wire::{IpPacket, Payload, rewrite};
 use xdp::{
-    Control, Flow, FlowGroups, Flows, InterfaceSlot, Mode, NextHop, NextHopSlot, NextHops, Program,
+    AttachMode, Flow, FlowGroups, Flows, InterfaceSlot, NextHop, NextHopSlot, NextHops, Program,
+    SharedControlBlock,
 };
 
 use crate::naive::{PacketSpec, Transport};
@@ -24,7 +25,7 @@ pub(crate) const LOOPBACK_IFINDEX: u32 = 1;
 pub(crate) const TEST_EPOCH: u64 = 7;
 pub(crate) const CONFIG_GENERATION: u16 = 3;
 /// The time on the epoch fence's clock when a test starts. It is small because it must not exceed the machine's uptime.
-pub(crate) const PROCESS_AGE: Duration = Duration::from_secs(2);
+pub(crate) const FENCE_CLOCK_START: Duration = Duration::from_secs(2);
 pub(crate) const NEIGHBOR_MAC: MacAddr = MacAddr([2, 0, 0, 0, 9, 9]);
 pub(crate) const VIRTUAL_MAC: MacAddr = MacAddr([2, 0, 0, 0, 9, 1]);
 /// The device's own MAC address, as opposed to the virtual router's.
@@ -41,7 +42,7 @@ macro_rules! at_both_levels {
 
             #[test]
             fn tc() {
-                super::$name(crate::rig::FastPathBench::at(xdp::Mode::Tc));
+                super::$name(crate::rig::FastPathBench::with_attach_mode(xdp::AttachMode::Tc));
             }
         }
     )*};
@@ -51,7 +52,7 @@ pub(crate) use at_both_levels;
 /// The loaded BPF programs, attached to one device, with one next hop.
 pub(crate) struct FastPathBench {
     pub(crate) program: Program,
-    pub(crate) control: Control,
+    pub(crate) control: SharedControlBlock,
     pub(crate) gate: EpochGate,
     pub(crate) next_hops: NextHops,
     pub(crate) flows: Flows,
@@ -63,23 +64,23 @@ pub(crate) struct FastPathBench {
 
 impl FastPathBench {
     pub(crate) fn new() -> Self {
-        Self::at(Mode::Generic)
+        Self::with_attach_mode(AttachMode::Generic)
     }
 
-    pub(crate) fn at(level: Mode) -> Self {
+    pub(crate) fn with_attach_mode(level: AttachMode) -> Self {
         unshare(CloneFlags::CLONE_NEWNET).expect("root may have a network namespace of its own");
         let (mut program, control, mut next_hops) =
             Program::load(64).expect("root may load programs");
-        let (tap, device) = if level == Mode::Tc {
+        let (tap, device) = if level == AttachMode::Tc {
             let (tap, device) = Tap::attach(&mut program);
             (Some(tap), device)
         } else {
             (None, program.attach(LOOPBACK_IFINDEX, level).unwrap())
         };
         let gate = EpochGate::closed();
-        gate.mirror_to(
+        gate.mirror_to_kernel(
             control
-                .gate(GroupId::First, Instant::START + PROCESS_AGE)
+                .epoch_fence(GroupId::First, Instant::START + FENCE_CLOCK_START)
                 .unwrap(),
         );
         gate.open(Epoch(TEST_EPOCH));
@@ -107,12 +108,12 @@ impl FastPathBench {
     ) -> Flow {
         Flow {
             ingress: self.device,
-            mac: MacAddr(*frame.first_chunk().unwrap()),
+            ingress_dst_mac: MacAddr(*frame.first_chunk().unwrap()),
             ingress_key,
             egress_key,
             next_hop: self.neighbor,
             generation: CONFIG_GENERATION,
-            groups: FlowGroups::default(),
+            redundancy_groups: FlowGroups::default(),
         }
     }
 
@@ -156,7 +157,7 @@ pub(crate) fn expected_output(frame: &[u8], egress_key: &FlowKey) -> Option<Vec<
     // Replies to the node's own pings must reach its kernel socket.
     let is_ours = matches!(ip.payload, Payload::Echo { .. }) && wire::presence::is_probe_reply(&ip);
     // BFD control packets must reach the kernel too.
-    let is_ours = is_ours || wire::bfd::is_control(&ip);
+    let is_ours = is_ours || wire::bfd::is_control_packet(&ip);
     if !plain || is_ours || ip.ip_len() > 1500 || partial::has_partial_checksum(frame) {
         return None;
     }

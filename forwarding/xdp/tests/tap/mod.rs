@@ -9,7 +9,7 @@ use std::process::Command;
 
 use nix::net::if_::if_nametoindex;
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, socket};
-use xdp::{InterfaceSlot, Mode, Program};
+use xdp::{AttachMode, InterfaceSlot, Program};
 
 /// The bytes of a `struct virtio_net_hdr`, which describes a frame's checksum and segmentation offloads.
 pub(crate) type VirtioNetHeader = [u8; 10];
@@ -46,9 +46,12 @@ impl Tap {
             .status();
         assert!(up.unwrap().success());
         let place = program
-            .attach(if_nametoindex("tap0").unwrap(), Mode::Tc)
+            .attach(if_nametoindex("tap0").unwrap(), AttachMode::Tc)
             .unwrap();
-        program.interfaces.set_trunk(place.ifindex(), true).unwrap();
+        program
+            .interfaces
+            .set_accepts_tagged_frames(place.ifindex(), true)
+            .unwrap();
         let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
         let socket = socket(
             AddressFamily::Packet,

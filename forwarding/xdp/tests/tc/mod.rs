@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use types::{Endpoint, FlowKey};
 use wire::packet::{Frame, parse};
-use xdp::{Mode, NextHop};
+use xdp::{AttachMode, NextHop};
 
 use crate::naive::{PacketSpec, Transport};
 use crate::rig::{FastPathBench, next_hop_via};
@@ -52,7 +52,7 @@ fn offload_tcp_flow(
 
 #[test]
 fn tc_keeps_checksum_offload_and_gso_correct_after_nat() {
-    let mut bench = FastPathBench::at(Mode::Tc);
+    let mut bench = FastPathBench::with_attach_mode(AttachMode::Tc);
     let egress = add_vlan(&mut bench, 10);
     bench
         .next_hops
@@ -81,7 +81,7 @@ fn tc_keeps_checksum_offload_and_gso_correct_after_nat() {
 
 #[test]
 fn oversized_segments_and_svr_cookies_to_a_peer_reach_user_space() {
-    let mut bench = FastPathBench::at(Mode::Tc);
+    let mut bench = FastPathBench::with_attach_mode(AttachMode::Tc);
     let data = [&[0; 2_000][..], &wire::svr::COOKIE].concat();
     for (mss, to_peer, outcome) in [
         (1_460, true, (2, 0)),
@@ -106,7 +106,7 @@ fn oversized_segments_and_svr_cookies_to_a_peer_reach_user_space() {
 /// whose epoch fence may never expire.
 #[test]
 fn tc_program_forwards_nothing_without_the_packet_socket() {
-    let mut bench = FastPathBench::at(Mode::Tc);
+    let mut bench = FastPathBench::with_attach_mode(AttachMode::Tc);
     let (offloads, frame, _) = offload_tcp_flow(&mut bench, IPV4_ADDRESSES, b"data", 0);
     let tap = bench.tap.as_mut().unwrap();
     assert_eq!(tap.inject(offloads, &frame).0.len(), 1);
@@ -117,18 +117,21 @@ fn tc_program_forwards_nothing_without_the_packet_socket() {
 
 #[test]
 fn user_space_takes_over_when_the_tc_program_is_removed() {
-    let mut bench = FastPathBench::at(Mode::Tc);
+    let mut bench = FastPathBench::with_attach_mode(AttachMode::Tc);
     let (offloads, frame, _) = offload_tcp_flow(&mut bench, IPV4_ADDRESSES, b"data", 0);
     let (tap, place) = (bench.tap.unwrap(), bench.device);
     bench.program.detach(place.ifindex()).unwrap();
     let received: usize = (0..100).map(|_| tap.inject(offloads, &frame).1).sum();
     assert!(received >= 80, "{received}");
-    assert!(bench.program.interfaces.is_stalled(place));
+    assert!(bench.program.interfaces.has_tc_program_stopped(place));
 
     bench
         .program
-        .attach_hook(place.ifindex(), Mode::Tc)
+        .attach_hook(place.ifindex(), AttachMode::Tc)
         .unwrap();
-    bench.program.interfaces.enable_hooks(place, [Mode::Tc]);
+    bench
+        .program
+        .interfaces
+        .enable_hooks(place, [AttachMode::Tc]);
     assert!(tap.forward_frame(&frame).is_some());
 }

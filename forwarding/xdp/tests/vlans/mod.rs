@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 
 use proptest::prelude::*;
 use types::VlanId;
-use xdp::{Flow, InterfaceSlot, Mode, NextHop};
+use xdp::{AttachMode, Flow, InterfaceSlot, NextHop};
 
 use crate::naive::spec_and_endpoints;
 use crate::rig::{
@@ -26,7 +26,7 @@ pub(crate) fn add_vlan(bench: &mut FastPathBench, vlan: u16) -> InterfaceSlot {
     let place = interfaces
         .add(bench.device.ifindex(), VlanId(vlan))
         .unwrap();
-    interfaces.enable_hooks(place, [Mode::Driver, Mode::Tc]);
+    interfaces.enable_hooks(place, [AttachMode::Driver, AttachMode::Tc]);
     place
 }
 
@@ -128,10 +128,10 @@ fn xdp_redirects_only_if_its_hook_is_enabled_and_the_cpu_is_allowed() {
         ..bench.make_flow(&frame, key, key)
     });
     for (mode, xdp_cpus, is_redirected) in [
-        (Mode::Driver, u16::MAX, true),
-        (Mode::Driver, 0, false),
-        (Mode::Generic, 0, true),
-        (Mode::Tc, u16::MAX, false),
+        (AttachMode::Driver, u16::MAX, true),
+        (AttachMode::Driver, 0, false),
+        (AttachMode::Generic, 0, true),
+        (AttachMode::Tc, u16::MAX, false),
     ] {
         bench.program.interfaces.enable_hooks(ingress, [mode]);
         bench.next_hops.set(

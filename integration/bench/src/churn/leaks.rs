@@ -29,7 +29,7 @@ pub(super) struct LeakCounts {
 
 impl LeakCounts {
     /// Polls until no session, NAT port or XDP flow remains or the timeout expires, and returns the last counts.
-    pub(super) fn wait_for_none(
+    pub(super) fn wait_until_zero(
         testbed: &mut Testbed,
         clock: Clock,
         progress: &Progress,

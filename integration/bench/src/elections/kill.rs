@@ -76,9 +76,9 @@ impl ElectionHarness<'_> {
     pub(super) fn wait_until_recovered(&mut self) -> anyhow::Result<Instant> {
         self.testbed.wait_until_ready(self.progress)?;
         let whole = self.testbed.clock.now();
-        let before = Side::BOTH.map(|side| self.recorder.decided_commits(side));
+        let before = Side::BOTH.map(|side| self.recorder.commits_with_known_outcome(side));
         self.poll_until("answers to commits at both nodes", |rig| {
-            let now = Side::BOTH.map(|side| rig.recorder.decided_commits(side));
+            let now = Side::BOTH.map(|side| rig.recorder.commits_with_known_outcome(side));
             let grown = before.iter().zip(&now).all(|(before, now)| now > before);
             Ok(grown.then_some(()))
         })?;

@@ -34,7 +34,7 @@ pub(super) fn print_results(args: &ElectionsArgs, outcome: &ElectionResults) -> 
             summary.committed,
             summary.stale,
             summary.unknown,
-            summary.unknown_applied,
+            summary.unknown_but_applied,
             outcome.failed_commits,
             summary.reads,
             summary.last_revision
@@ -105,7 +105,7 @@ fn bench_cases(args: &ElectionsArgs, outcome: &ElectionResults) -> [BenchCase; 2
                 "unit": "violations",
                 "violation": outcome.history.err().map(|violation| violation.to_string()),
                 "committed": summary.committed, "stale": summary.stale, "unknown": summary.unknown,
-                "unknown_done": summary.unknown_applied, "not_done": outcome.failed_commits,
+                "unknown_done": summary.unknown_but_applied, "not_done": outcome.failed_commits,
                 "reads": summary.reads, "last_revision": summary.last_revision,
                 "sessions": outcome.sessions_opened, "witness_bytes": outcome.witness_peak_bytes,
             }),

@@ -25,8 +25,8 @@ use lab::topology::{PairNetwork, SiteOptions};
 
 pub use self::scenario::Scenario;
 use self::trial::{
-    RoundResult, Trial, all_tcp_survived, max_value, results_table, run_trial, run_trial_into,
-    v4_outages_ms, v6_outage_in_tolerance,
+    RoundResult, Trial, all_tcp_survived, append_trial_results, max_value, results_table,
+    run_trial, v4_outages_ms, v6_outage_in_tolerance,
 };
 use super::steal::CpuTicks;
 
@@ -206,7 +206,7 @@ fn run_comparison(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool
         for outcome in &mut outcomes {
             let trial = args.trial_for(outcome.scenario);
             let completed = &mut outcome.keepalived_rounds;
-            let measured = run_trial_into(completed, &mut pair, trial, clock, &progress);
+            let measured = append_trial_results(completed, &mut pair, trial, clock, &progress);
             // keepalived with conntrackd does not always recover all connections. Keep its completed rounds and
             // Tandem's results.
             if let (Err(error), rounds @ 1..) = (&measured, outcome.keepalived_rounds.len()) {

@@ -74,13 +74,13 @@ pub(crate) fn run_trial(
     progress: &Progress,
 ) -> anyhow::Result<Vec<RoundResult>> {
     let mut results = Vec::new();
-    run_trial_into(&mut results, pair, trial, clock, progress)?;
+    append_trial_results(&mut results, pair, trial, clock, progress)?;
     Ok(results)
 }
 
 /// Runs all rounds of `trial` on `pair` and appends to `results`, so that completed rounds are kept if a later one
 /// fails.
-pub(super) fn run_trial_into(
+pub(super) fn append_trial_results(
     results: &mut Vec<RoundResult>,
     pair: &mut impl RouterPair,
     mut trial: Trial,
@@ -91,11 +91,11 @@ pub(super) fn run_trial_into(
     let monitor = AdvertMonitor::listen(pair.network())?;
     let load = TrafficLoad::start(pair.network(), trial.connections, clock, progress)?;
     let mut background_sessions =
-        BackgroundSessions::attach(pair.network(), trial.background_sessions)?;
+        BackgroundSessions::add_hosts(pair.network(), trial.background_sessions)?;
     for number in 1..=trial.rounds {
         let copies = SessionCounts {
             tcp_connections: u32::try_from(load.tcp.report().alive).unwrap_or(u32::MAX),
-            background: trial.background_sessions,
+            idle_udp_sessions: trial.background_sessions,
         };
         if let Some(background_sessions) = &mut background_sessions {
             // Keep the TCP connections in the fast path, so that they leave the session processors' time to the

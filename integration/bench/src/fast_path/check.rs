@@ -13,7 +13,7 @@ use socket2::Socket;
 use types::{MacAddr, Protocol};
 use wire::packet::{Frame, parse};
 
-use super::datagram::{Datagram, Endpoints, inside_endpoint, label_offset, udp_offset};
+use super::datagram::{Datagram, Endpoints, inside_endpoint, payload_id_offset, udp_offset};
 use crate::forwarding::open_sampling_socket;
 use lab::host::Host;
 use lab::netns::NamespaceError;
@@ -96,7 +96,7 @@ impl ExpectedAddresses {
             Ok(Frame::Ip(_)) => {}
             Err(_) => return Some(false),
         }
-        let label = frame.get(label_offset(self.endpoints.client)..);
+        let label = frame.get(payload_id_offset(self.endpoints.client)..);
         let label = label.and_then(<[u8]>::first_chunk);
         let port = frame.get(udp_offset(self.endpoints.client)..);
         let port = port.and_then(<[u8]>::first_chunk);

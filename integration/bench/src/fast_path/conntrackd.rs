@@ -7,13 +7,13 @@ use anyhow::{Context as _, Result};
 use lab::host::{Host, NetChange};
 use lab::link::Wire;
 use lab::process::Process;
-use lab::topology::pair_witness::net;
+use lab::topology::pair_witness::ip_prefix;
 
 use super::BenchContext;
-use crate::forwarding::{LAB_CORE, NODE_CORE, pin_to_core};
+use crate::forwarding::{GENERATOR_CORE, NODE_CORE, pin_to_core};
 use crate::peer::{program_path, run_for_stdout};
 use crate::replication::conntrackd::{
-    CONNECT_DELAY, CacheMode, conntrackd_conf, external_entries, ha_address,
+    CONNECT_DELAY, CacheMode, conntrackd_conf, ha_address, parse_external_cache_size,
 };
 
 pub(super) const CONNTRACKD_LABEL: &str = "conntrack + NAT + conntrackd";
@@ -42,8 +42,8 @@ impl Conntrackd {
         };
         let file = |number| home(number).join("conntrackd.conf");
         let mut daemons = Vec::new();
-        for (number, host, core) in [(2, &standby, NODE_CORE), (1, router, LAB_CORE)] {
-            host.apply(&[NetChange::Address("ha0", net(ha_address(number), 24))])?;
+        for (number, host, core) in [(2, &standby, NODE_CORE), (1, router, GENERATOR_CORE)] {
+            host.apply(&[NetChange::Address("ha0", ip_prefix(ha_address(number), 24))])?;
             let home = home(number);
             if home.exists() {
                 std::fs::remove_dir_all(&home)?;
@@ -84,7 +84,7 @@ impl Conntrackd {
             .standby_file
             .to_str()
             .context("the lab's path is not UTF-8")?;
-        external_entries(&run_for_stdout(
+        parse_external_cache_size(&run_for_stdout(
             &self.standby,
             "conntrackd",
             &["-C", file, "-s"],

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use anyhow::ensure;
 use types::{MacAddr, Protocol};
-use wire::checksum::{Sum, transport};
+use wire::checksum::{Sum, transport_checksum};
 
 const CLIENT_COUNT: u32 = 16;
 /// The first source port. Each client uses 256 source ports, and each of those has one session per destination port.
@@ -13,7 +13,7 @@ const FIRST_DESTINATION_PORT: u32 = 2_000;
 const ETHERNET_HEADER_BYTES: usize = 14;
 const UDP_HEADER_BYTES: usize = 8;
 /// Size of the payload label: the session number and the checksum balancing word.
-const LABEL_BYTES: usize = 4 + 2;
+const PAYLOAD_ID_BYTES: usize = 4 + 2;
 
 /// A UDP datagram in an Ethernet frame. Its payload holds its session number.
 #[derive(Clone, Copy, Debug)]
@@ -37,13 +37,13 @@ pub(super) const fn udp_offset(end: IpAddr) -> usize {
 }
 
 /// The offset of the payload label in a frame of the address family of `end`.
-pub(super) const fn label_offset(end: IpAddr) -> usize {
+pub(super) const fn payload_id_offset(end: IpAddr) -> usize {
     udp_offset(end) + UDP_HEADER_BYTES
 }
 
 /// The length of the shortest frame that holds the label, without the FCS.
 pub(super) const fn min_frame_len(end: IpAddr) -> usize {
-    label_offset(end) + LABEL_BYTES
+    payload_id_offset(end) + PAYLOAD_ID_BYTES
 }
 
 impl Datagram {
@@ -94,11 +94,11 @@ impl Datagram {
             message.extend(saturating_u16(length).to_be_bytes());
             message.extend(checksum.to_be_bytes());
             message.extend(self.session_number.to_be_bytes());
-            message.extend(checksum_balance_word(self.session_number).to_be_bytes());
+            message.extend(checksum_compensation(self.session_number).to_be_bytes());
             message.resize(length, 0);
             message
         };
-        let checksum = transport(
+        let checksum = transport_checksum(
             self.addresses.0,
             self.addresses.1,
             Protocol::UDP,
@@ -149,7 +149,7 @@ fn session_ports(session: u32) -> (u16, u16) {
 
 /// A payload word that cancels the ports and the session number in the checksum, which then depends only on length and
 /// addresses.
-fn checksum_balance_word(session: u32) -> u16 {
+fn checksum_compensation(session: u32) -> u16 {
     let (source, target) = session_ports(session);
     let words = Sum::new().add_bytes(&session.to_be_bytes());
     words.add_u16(source).add_u16(target).checksum()
@@ -216,7 +216,7 @@ mod tests {
     use super::*;
     use lab::topology::pair_witness::{CLIENT, CLIENT_V6, SERVER, SERVER_V6};
 
-    fn both_families() -> [Endpoints; 2] {
+    fn ipv4_and_ipv6_endpoints() -> [Endpoints; 2] {
         let pairs: [(IpAddr, IpAddr); 2] = [
             (CLIENT.into(), SERVER.into()),
             (CLIENT_V6.into(), SERVER_V6.into()),
@@ -231,13 +231,13 @@ mod tests {
 
     #[test]
     fn udp_checksums_are_valid_and_frame_lengths_that_mimic_checksum_offload_are_rejected() {
-        for ends in both_families() {
+        for ends in ipv4_and_ipv6_endpoints() {
             for length in [68, 508, 1496] {
                 // The ports and the session number do not affect the checksum.
                 for session in (0..4096).step_by(256).chain([53_983, 54_110, 185_038]) {
                     let datagram = ends.datagram(session);
                     let message = datagram.encode_udp(length);
-                    let sum = transport(
+                    let sum = transport_checksum(
                         datagram.addresses.0,
                         datagram.addresses.1,
                         Protocol::UDP,
@@ -252,7 +252,7 @@ mod tests {
                 }
             }
         }
-        let [v4, _] = both_families();
+        let [v4, _] = ipv4_and_ipv6_endpoints();
         let lengths = (60..1515).filter(|length| v4.check_frame_lengths(&[*length]).is_err());
         let lengths: Vec<_> = lengths.collect();
         assert!(!lengths.is_empty() && lengths.len() < 20, "{lengths:?}");
@@ -260,7 +260,7 @@ mod tests {
 
     #[test]
     fn shortest_frames_parse_with_the_expected_addresses() {
-        for ends in both_families() {
+        for ends in ipv4_and_ipv6_endpoints() {
             let frame = ends.datagram(4711).to_frame(min_frame_len(ends.client));
             assert_eq!(frame.len(), min_frame_len(ends.client));
             let Ok(Frame::Ip(ip)) = parse(&frame) else {

@@ -15,12 +15,12 @@ use socket2::Socket;
 use types::{MacAddr, Protocol};
 use wire::packet::{Frame, parse};
 
-use super::count_after_drain;
-use super::datagram::label_offset;
+use super::datagram::payload_id_offset;
+use super::final_received_count;
 use super::first_packets::{FRAME_BYTES, SessionSetupRig};
 use super::routers::RouterVariant;
 use super::traffic::open_frame_sender;
-use crate::forwarding::{LAB_CORE, pin_to_core};
+use crate::forwarding::{GENERATOR_CORE, pin_to_core};
 use lab::host::{Host, NetChange};
 use lab::sandbox::Sandbox;
 use lab::sys::{FrameSender, open_frame_receiver, set_realtime_priority};
@@ -28,11 +28,11 @@ use lab::topology::pair_witness::SERVER;
 use lab::traffic::{stamped, unix_nanos};
 
 /// The offered load, as a fraction of the node's maximum session setup rate.
-const LOAD_FRACTION: f64 = 0.8;
+const OFFERED_FRACTION_OF_MAX_RATE: f64 = 0.8;
 /// Number of sessions opened to find the maximum setup rate, and again at the lower rate at which latency is measured.
 const SESSIONS_PER_PHASE: u32 = 200_000;
 /// The number of the first session that is opened at the fixed rate at which latency is measured.
-const FIRST_PACED_SESSION: u32 = 2 * SESSIONS_PER_PHASE;
+const FIRST_FIXED_RATE_SESSION: u32 = 2 * SESSIONS_PER_PHASE;
 /// One in this many packets is timed. It is prime, so that every position in a batch is sampled.
 const PACKETS_PER_SAMPLE: u16 = 13;
 /// Time for the node to finish the work of measuring the maximum rate, before latency is measured.
@@ -71,7 +71,7 @@ pub(super) fn measure_latency(
     node.network
         .sink
         .apply(&[NetChange::Mac("wan0", DISCARD_MAC)])?;
-    node.router.isolate_processor()?;
+    node.router.pin_session_processor()?;
     let max_rate = node.measure_setup_rate(SESSIONS_PER_PHASE, 1, clock)?;
     let frame = |session| {
         node.frame_source
@@ -79,7 +79,7 @@ pub(super) fn measure_latency(
             .datagram(session)
             .to_frame(FRAME_BYTES)
     };
-    let frames: Vec<_> = (FIRST_PACED_SESSION..FIRST_PACED_SESSION + SESSIONS_PER_PHASE)
+    let frames: Vec<_> = (FIRST_FIXED_RATE_SESSION..FIRST_FIXED_RATE_SESSION + SESSIONS_PER_PHASE)
         .map(frame)
         .collect();
     std::thread::sleep(SETTLE_TIME);
@@ -89,15 +89,20 @@ pub(super) fn measure_latency(
     let receiver = open_wan_receiver(&node.network.sink)?;
     let sender = open_frame_sender(&node.network.generator, "lan0")?;
     let sending = node.network.generator.spawn_thread("generator", move || {
-        pin_to_core(LAB_CORE)?;
+        pin_to_core(GENERATOR_CORE)?;
         set_realtime_priority();
-        send_at_rate(&sender, &frames, max_rate * LOAD_FRACTION, clock)
+        send_at_rate(
+            &sender,
+            &frames,
+            max_rate * OFFERED_FRACTION_OF_MAX_RATE,
+            clock,
+        )
     })?;
     let sent_at = sending.join().ok().context("the generator panicked")???;
     node.router.check_running()?;
     let paced = FixedRateRun {
         sent: sent_at.len(),
-        arrived: usize::try_from(count_after_drain(&node.recirculator)? - before)?,
+        arrived: usize::try_from(final_received_count(&node.recirculator)? - before)?,
         delays: read_latencies(&receiver, &sent_at),
     };
     paced.into_percentiles(max_rate)
@@ -134,7 +139,7 @@ fn read_latencies(receiver: &Socket, sent_at: &[u64]) -> Vec<Duration> {
     let mut delays = Vec::new();
     let mut bytes = [0; 2048];
     while let Ok((length, at)) = stamped::receive_with_timestamp(receiver, &mut bytes) {
-        let number = bytes.get(..length).and_then(paced_index);
+        let number = bytes.get(..length).and_then(fixed_rate_frame_index);
         let left = number.and_then(|number| sent_at.get(number));
         delays.extend(left.map(|left| Duration::from_nanos(at.saturating_sub(*left))));
     }
@@ -179,15 +184,15 @@ fn open_wan_receiver(host: &Host) -> anyhow::Result<Socket> {
 }
 
 /// The index of `frame` among the datagrams sent at the fixed rate, if it is one of them.
-fn paced_index(frame: &[u8]) -> Option<usize> {
+fn fixed_rate_frame_index(frame: &[u8]) -> Option<usize> {
     let Ok(Frame::Ip(ip)) = parse(frame) else {
         return None;
     };
     if ip.protocol != Protocol::UDP || ip.dst != SERVER {
         return None;
     }
-    let label = frame.get(label_offset(ip.dst)..)?.first_chunk()?;
-    usize::try_from(u32::from_be_bytes(*label).checked_sub(FIRST_PACED_SESSION)?).ok()
+    let label = frame.get(payload_id_offset(ip.dst)..)?.first_chunk()?;
+    usize::try_from(u32::from_be_bytes(*label).checked_sub(FIRST_FIXED_RATE_SESSION)?).ok()
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use types::digest::splitmix64;
 
 use super::first_packets::SessionSetupRig;
 use super::routers::RunningRouter;
-use crate::forwarding::{LAB_CORE, check_cores};
+use crate::forwarding::{GENERATOR_CORE, check_cores};
 use crate::report::{BenchCase, median, print_conclusion, ratio_case};
 
 const RULE_COUNT: u32 = 5_000;
@@ -68,7 +68,7 @@ fn run_benchmark(args: &FirewallArgs, sandbox: &Sandbox) -> Result<bool> {
     for round in 1..=args.rounds {
         progress.step(&format!("round {round} of {}", args.rounds));
         let plain = |network: &SingleNodeNetwork| {
-            RunningRouter::start_tandem_node(network, sandbox, (&[LAB_CORE], 1), "")
+            RunningRouter::start_tandem_node(network, sandbox, (&[GENERATOR_CORE], 1), "")
         };
         let mut opening = SessionSetupRig::start_with(plain, clock)?;
         let baseline = opening.router.resident_memory_bytes()?;
@@ -138,7 +138,8 @@ fn start_firewall_node(network: &SingleNodeNetwork, sandbox: &Sandbox) -> Result
         )?;
         writeln!(lines, "config authority firewall rule {number} action drop")?;
     }
-    let running = RunningRouter::start_tandem_node(network, sandbox, (&[LAB_CORE], 1), &lines)?;
+    let running =
+        RunningRouter::start_tandem_node(network, sandbox, (&[GENERATOR_CORE], 1), &lines)?;
     let observer = Observer::new(
         sandbox.program(),
         &sandbox.directory().join("a/tandem.sock"),

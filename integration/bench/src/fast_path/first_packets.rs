@@ -11,7 +11,7 @@ use super::routers::{RouterVariant, RunningRouter};
 use super::traffic::{FrameSource, Recirculator};
 use super::{FIRST_CLIENT, wait_for_forwarding};
 use crate::forwarding::session::device_mac;
-use crate::forwarding::{LAB_CORE, NODE_CORE, pin_to_core};
+use crate::forwarding::{GENERATOR_CORE, NODE_CORE, pin_to_core};
 use lab::sandbox::Sandbox;
 use lab::topology::SingleNodeNetwork;
 use lab::topology::pair_witness::SERVER;
@@ -78,7 +78,7 @@ impl SessionSetupRig {
         cores: u8,
         clock: Clock,
     ) -> anyhow::Result<f64> {
-        pin_to_core(LAB_CORE)?;
+        pin_to_core(GENERATOR_CORE)?;
         // Every recirculated packet opens a new session, until the session numbers wrap.
         self.recirculator
             .recirculate(&self.frame_source.endpoints, sessions * 2, cores.into())?;
@@ -121,7 +121,7 @@ impl SessionSetupRig {
             }
             std::thread::sleep(REPLICATION_POLL_INTERVAL);
         }
-        pin_to_core(LAB_CORE)?;
+        pin_to_core(GENERATOR_CORE)?;
         ensure!(count > 0, "no session was replicated");
         if count < sessions.into() {
             eprintln!("only {count} of {sessions} sessions were replicated");

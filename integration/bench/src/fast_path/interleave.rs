@@ -3,13 +3,13 @@
 //! intervals before and after.
 
 /// Whether the competing load runs during the time slice with index `slice`.
-pub(super) const fn is_slice_under_load(slice: usize) -> bool {
+pub(super) const fn is_time_slice_under_load(slice: usize) -> bool {
     matches!(slice % 4, 1 | 2)
 }
 
 /// Reduces the forwarding rates of each group of four time slices to a pair of means: without and with the competing
 /// load.
-pub(super) fn rate_pairs(slices: &[f64]) -> impl Iterator<Item = [f64; 2]> {
+pub(super) fn unloaded_and_loaded_rates(slices: &[f64]) -> impl Iterator<Item = [f64; 2]> {
     let turns = slices.as_chunks::<4>().0.iter();
     turns.map(|[a, b, c, d]| [a.midpoint(*d), b.midpoint(*c)])
 }
@@ -49,14 +49,14 @@ mod tests {
         for share in [0.0, 0.05] {
             let rate = |slice: u8| {
                 (1e3 - 5.0 * f64::from(slice))
-                    * if is_slice_under_load(slice.into()) {
+                    * if is_time_slice_under_load(slice.into()) {
                         1.0 - share
                     } else {
                         1.0
                     }
             };
             let slices: Vec<_> = (0..42).map(rate).collect();
-            let (found, margin) = load_cost_percent(rate_pairs(&slices)).unwrap();
+            let (found, margin) = load_cost_percent(unloaded_and_loaded_rates(&slices)).unwrap();
             assert!((found - 100.0 * share).abs() < 1e-9 && margin < 1e-9);
         }
     }

@@ -45,7 +45,7 @@ use lab::sandbox::{self, Sandbox};
 use lab::topology::SingleNodeNetwork;
 use lab::topology::pair_witness::{SERVER, SERVER_V6, WAN_ADDRESS};
 use routers::{
-    GatewayFeature, LAN_VLAN_ID, PUBLISHED_ADDRESS, RouterVariant, RunningRouter,
+    GatewayFeature, LAN_VLAN_ID, PORT_FORWARD_ADDRESS, RouterVariant, RunningRouter,
     conntrack_capacity, conntrack_limit_hint,
 };
 use traffic::{FrameSource, Recirculator};
@@ -106,7 +106,7 @@ impl RouterResult {
             traffic.to_string(),
             router.name().to_owned(),
             format!("{:.0} kpps", self.pps / 1e3),
-            format!("{:.0} ns", net_cost_ns(self.pps, alone)),
+            format!("{:.0} ns", router_ns_per_packet(self.pps, alone)),
             self.frames_checked.to_string(),
             self.frames_wrong.to_string(),
             self.packet_counter_error
@@ -178,7 +178,7 @@ fn run_benchmark(args: &ForwardingArgs, sandbox: &Sandbox) -> anyhow::Result<boo
 }
 
 /// The nanoseconds per packet spent in the router, excluding the time to generate and count it.
-fn net_cost_ns(pps: f64, alone: f64) -> f64 {
+fn router_ns_per_packet(pps: f64, alone: f64) -> f64 {
     1e9 / pps - 1e9 / alone
 }
 
@@ -194,7 +194,7 @@ fn forwarding_case(
         (2.2, 3.0)
     };
     let ratio = ours.pps / theirs.pps;
-    let [own, others] = [ours, theirs].map(|result| net_cost_ns(result.pps, alone));
+    let [own, others] = [ours, theirs].map(|result| router_ns_per_packet(result.pps, alone));
     let costs = others / own;
     let right = |result: RouterResult| {
         result.frames_wrong == 0
@@ -331,7 +331,7 @@ impl BenchContext<'_> {
             },
         };
         if router == RouterVariant::Gateway(GatewayFeature::DestinationNat) {
-            (endpoints.server, expected.nat_source) = (PUBLISHED_ADDRESS.into(), None);
+            (endpoints.server, expected.nat_source) = (PORT_FORWARD_ADDRESS.into(), None);
         }
         let mut frame_source = FrameSource::new(
             &network.generator,
@@ -360,7 +360,7 @@ impl BenchContext<'_> {
         }
         let (frames_checked, frames_wrong) = check.stop()?;
         let packet_counter_error =
-            running.packet_counter_error(count_after_drain(&recirculator)?, sessions)?;
+            running.packet_counter_error(final_received_count(&recirculator)?, sessions)?;
         Ok(RouterResult {
             sessions,
             pps,
@@ -383,7 +383,7 @@ impl BenchContext<'_> {
 }
 
 /// Waits until no more packets arrive, and returns the total received.
-fn count_after_drain(recirculator: &Recirculator) -> anyhow::Result<u64> {
+fn final_received_count(recirculator: &Recirculator) -> anyhow::Result<u64> {
     let mut before = None;
     loop {
         let taken = recirculator.total_received()?;

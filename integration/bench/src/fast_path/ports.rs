@@ -19,7 +19,7 @@ use super::first_packets::{FRAME_BYTES, SessionSetupRig, traffic_endpoints};
 use super::rate::BATCHES_IN_FLIGHT;
 use super::routers::{RouterVariant, check_conntrack_capacity};
 use super::traffic::{FrameSource, Recirculator, open_frame_sender};
-use crate::forwarding::{LAB_CORE, pin_to_core};
+use crate::forwarding::{GENERATOR_CORE, pin_to_core};
 use crate::report::{BenchCase, TableFormat, json_report};
 use lab::failure::OutputFormat;
 use lab::progress::Progress;
@@ -133,7 +133,7 @@ fn measure_frame_times(mode: RxMode, clock: Clock) -> anyhow::Result<FrameTimes>
     let lone = open_frame_sender(&network.generator, "lan0")?;
     let mut offer = FrameSource::new(&network.generator, ends, 64, &[FRAME_BYTES])?;
     network.node.run(|| {
-        pin_to_core(LAB_CORE)?;
+        pin_to_core(GENERATOR_CORE)?;
         let mut relay = Relay::open(mode, ends.router_mac)?;
         std::thread::sleep(SETTLE_TIME);
         lone.send(&[ends.datagram(0).to_frame(FRAME_BYTES)])?;

@@ -5,15 +5,15 @@ use std::time::Duration;
 use anyhow::{bail, ensure};
 
 use super::traffic::{FrameSource, Recirculator};
-use super::{BenchContext, count_after_drain};
-use crate::forwarding::{LAB_CORE, pin_to_core};
+use super::{BenchContext, final_received_count};
+use crate::forwarding::{GENERATOR_CORE, pin_to_core};
 
 /// At most one in this many packets may take the slow path, which runs on another core.
 const PACKETS_PER_SLOW_PATH_PACKET: u64 = 100;
 /// Maximum number of attempts at one rate measurement, which restarts when packets migrate to another core.
 const MAX_ATTEMPTS: u32 = 40;
 /// Length of one time slice, after which packets are checked for migration to another core.
-const SLICE_DURATION: Duration = Duration::from_millis(100);
+const TIME_SLICE_DURATION: Duration = Duration::from_millis(100);
 /// Number of frame batches in flight: fewer than a veth device can queue, and enough to fill each NAPI poll.
 pub(super) const BATCHES_IN_FLIGHT: usize = 2;
 /// Initial period that is not measured, while caches warm up.
@@ -27,21 +27,21 @@ impl BenchContext<'_> {
         recirculator: &mut Recirculator,
         sessions: u32,
     ) -> anyhow::Result<f64> {
-        let rates = self.measure_slices((frame_source, recirculator), sessions, |_| Ok(()))?;
+        let rates = self.rate_per_slice((frame_source, recirculator), sessions, |_| Ok(()))?;
         Ok(rates.iter().sum::<f64>() / f64::from(u32::try_from(rates.len())?))
     }
 
-    /// Measures the forwarding rate of each [`SLICE_DURATION`]. `prepare` is called with the slice's index before it starts.
+    /// Measures the forwarding rate of each [`TIME_SLICE_DURATION`]. `prepare` is called with the slice's index before it starts.
     ///
     /// A packet that takes the slow path, or that the router originates, continues on the session processor's core and
     /// draws the others there. That slice is discarded, and the traffic restarts.
-    pub(super) fn measure_slices(
+    pub(super) fn rate_per_slice(
         &self,
         (frame_source, recirculator): (&mut FrameSource, &mut Recirculator),
         sessions: u32,
         mut prepare: impl FnMut(usize) -> anyhow::Result<()>,
     ) -> anyhow::Result<Vec<f64>> {
-        pin_to_core(LAB_CORE)?;
+        pin_to_core(GENERATOR_CORE)?;
         let wanted = Duration::from_secs(self.seconds);
         let (mut rates, mut lasted) = (Vec::new(), Duration::ZERO);
         for _ in 0..MAX_ATTEMPTS {
@@ -52,7 +52,7 @@ impl BenchContext<'_> {
             std::thread::sleep(WARM_UP_TIME);
             while lasted < wanted {
                 prepare(rates.len())?;
-                let Some((packets, time)) = self.count_slice(recirculator)? else {
+                let Some((packets, time)) = self.count_packets_in_time_slice(recirculator)? else {
                     break;
                 };
                 rates.push(f64::from(u32::try_from(packets)?) / time.as_secs_f64());
@@ -68,20 +68,23 @@ impl BenchContext<'_> {
             }
             eprintln!("packets moved to another core after {lasted:.1?}; restarting");
             // Drain the packets in flight, which would keep the next ones on the wrong core.
-            count_after_drain(recirculator)?;
+            final_received_count(recirculator)?;
         }
         bail!("packets moved to another core in each of {MAX_ATTEMPTS} tries")
     }
 
-    /// Counts the packets received on `LAB_CORE` during one slice, and returns the count with the elapsed time. Returns
+    /// Counts the packets received on `GENERATOR_CORE` during one slice, and returns the count with the elapsed time. Returns
     /// `None` if too many arrived on other cores.
-    fn count_slice(&self, recirculator: &Recirculator) -> anyhow::Result<Option<(u64, Duration)>> {
+    fn count_packets_in_time_slice(
+        &self,
+        recirculator: &Recirculator,
+    ) -> anyhow::Result<Option<(u64, Duration)>> {
         let (started, before) = (self.clock.now(), recirculator.received_per_core()?);
-        std::thread::sleep(SLICE_DURATION);
+        std::thread::sleep(TIME_SLICE_DURATION);
         let (after, ended) = (recirculator.received_per_core()?, self.clock.now());
         let cores = after.into_iter().zip(before);
         let cores: Vec<_> = cores.map(|(after, before)| after - before).collect();
-        let taken = cores.get(LAB_CORE).copied().unwrap_or_default();
+        let taken = cores.get(GENERATOR_CORE).copied().unwrap_or_default();
         let strays = cores.iter().sum::<u64>() - taken;
         Ok((strays * PACKETS_PER_SLOW_PATH_PACKET <= taken).then_some((taken, ended - started)))
     }

@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use super::first_packets::SessionSetupRig;
 use super::routers::RunningRouter;
-use crate::forwarding::{LAB_CORE, NODE_CORE, check_cores, pin_to_core};
+use crate::forwarding::{GENERATOR_CORE, NODE_CORE, check_cores, pin_to_core};
 use crate::report::{print_conclusion, ratio_case};
 
 const MIN_RATE_RATIO: f64 = 0.9;
@@ -58,7 +58,7 @@ fn run_benchmark(args: &SessionRecordsArgs, sandbox: &Sandbox) -> Result<bool> {
     for round in 1..=args.rounds {
         progress.step(&format!("round {round} of {}", args.rounds));
         let plain = |network: &SingleNodeNetwork| {
-            RunningRouter::start_tandem_node(network, sandbox, (&[LAB_CORE], 1), "")
+            RunningRouter::start_tandem_node(network, sandbox, (&[GENERATOR_CORE], 1), "")
         };
         without.push(
             SessionSetupRig::start_with(plain, clock)?.measure_setup_rate(
@@ -96,7 +96,7 @@ fn start_exporting_node(network: &SingleNodeNetwork, sandbox: &Sandbox) -> Resul
         pin_to_core(NODE_CORE)?;
         Ok(io::copy(&mut listener.accept()?.0, &mut io::sink())?)
     });
-    RunningRouter::start_tandem_node(network, sandbox, (&[LAB_CORE], 1), COLLECTOR_CONFIG)
+    RunningRouter::start_tandem_node(network, sandbox, (&[GENERATOR_CORE], 1), COLLECTOR_CONFIG)
 }
 
 /// Fails unless the records of all `sessions` were sent, without which the measured rate is invalid.

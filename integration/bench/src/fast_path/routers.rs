@@ -8,7 +8,7 @@ use anyhow::{Context as _, ensure};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::forwarding::{LAB_CORE, NODE_CORE, XdpAttachMode, set_affinity, start_node};
+use crate::forwarding::{GENERATOR_CORE, NODE_CORE, XdpAttachMode, set_affinity, start_node};
 use crate::peer::{check_programs, program_path, run_to_completion};
 use crate::replication::max_connections;
 use lab::host::{Host, NetChange};
@@ -18,7 +18,7 @@ use lab::process::{Process, resident_bytes};
 use lab::sandbox::Sandbox;
 use lab::topology::SingleNodeNetwork;
 use lab::topology::pair_witness::{
-    LAN_GATEWAY, LAN_GATEWAY_V6, SERVER, WAN_ADDRESS, WAN_ADDRESS_V6, net,
+    LAN_GATEWAY, LAN_GATEWAY_V6, SERVER, WAN_ADDRESS, WAN_ADDRESS_V6, ip_prefix,
 };
 
 /// The router under test and its CPU placement.
@@ -47,12 +47,12 @@ pub(super) enum GatewayFeature {
     SourceNat,
     /// Source NAT from a tagged LAN ([`LAN_VLAN_ID`]) to an untagged WAN.
     Vlan,
-    /// Destination NAT from the published address ([`PUBLISHED_ADDRESS`]) to the server's address.
+    /// Destination NAT from the published address ([`PORT_FORWARD_ADDRESS`]) to the server's address.
     DestinationNat,
 }
 
 pub(super) const LAN_VLAN_ID: u16 = 10;
-pub(super) const PUBLISHED_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 80);
+pub(super) const PORT_FORWARD_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 80);
 
 impl GatewayFeature {
     fn config_lines(self) -> String {
@@ -68,7 +68,7 @@ impl GatewayFeature {
                 )
             }
             Self::DestinationNat => format!(
-                "{service} address {PUBLISHED_ADDRESS}/32
+                "{service} address {PORT_FORWARD_ADDRESS}/32
                  {service} access-policy lan permission allow
                  {service} source-nat disabled
                  {router} service-route published service-name published
@@ -143,7 +143,7 @@ impl RunningRouter {
                     .apply(&[NetChange::Mtu("lan0", JUMBO_MTU)])?;
                 node(&[NODE_CORE], 1)
             }
-            RouterVariant::TandemOnOneCore => node(&[LAB_CORE], 1),
+            RouterVariant::TandemOnOneCore => node(&[GENERATOR_CORE], 1),
             RouterVariant::TandemOnTwoCores => {
                 // A veth with an XDP program needs as many queues as its peer transmits on, so configure the sink
                 // first.
@@ -155,9 +155,9 @@ impl RunningRouter {
                 ] {
                     host.set_queues(device, 2)?;
                 }
-                node(&[LAB_CORE, NODE_CORE], 2)
+                node(&[GENERATOR_CORE, NODE_CORE], 2)
             }
-            RouterVariant::TandemDedicatedCore => node(&[LAB_CORE, NODE_CORE], 1),
+            RouterVariant::TandemDedicatedCore => node(&[GENERATOR_CORE, NODE_CORE], 1),
             RouterVariant::Linux => linux(&format!(
                 "type nat hook postrouting priority srcnat
         oifname \"wan0\" snat to {WAN_ADDRESS}"
@@ -223,7 +223,7 @@ impl RunningRouter {
     }
 
     /// Pins the node's session processor to its own core, and all its other threads to the lab's core.
-    pub(super) fn isolate_processor(&self) -> anyhow::Result<()> {
+    pub(super) fn pin_session_processor(&self) -> anyhow::Result<()> {
         let Some((node, _)) = &self.0 else {
             return Ok(());
         };
@@ -235,7 +235,11 @@ impl RunningRouter {
                 continue;
             };
             let is_processor = name.starts_with("SessionProc");
-            let core = if is_processor { NODE_CORE } else { LAB_CORE };
+            let core = if is_processor {
+                NODE_CORE
+            } else {
+                GENERATOR_CORE
+            };
             let id = thread.file_name().to_string_lossy().parse()?;
             set_affinity(Pid::from_raw(id), &[core])?;
             has_processor |= is_processor;
@@ -298,10 +302,10 @@ fn configure_linux(host: &Host, home: &Path, rules: &str) -> anyhow::Result<()> 
         host.set_sysctl(&format!("ipv6.conf.{device}.disable_ipv6"), "0")?;
     }
     host.apply(&[
-        NetChange::Address("lan0", net(LAN_GATEWAY, 24)),
-        NetChange::Address("wan0", net(WAN_ADDRESS, 24)),
-        NetChange::Address("lan0", net(LAN_GATEWAY_V6, 64)),
-        NetChange::Address("wan0", net(WAN_ADDRESS_V6, 64)),
+        NetChange::Address("lan0", ip_prefix(LAN_GATEWAY, 24)),
+        NetChange::Address("wan0", ip_prefix(WAN_ADDRESS, 24)),
+        NetChange::Address("lan0", ip_prefix(LAN_GATEWAY_V6, 64)),
+        NetChange::Address("wan0", ip_prefix(WAN_ADDRESS_V6, 64)),
     ])?;
     host.enable_forwarding()?;
     // Otherwise, frames that XDP redirects to this device would be dropped.

@@ -23,9 +23,9 @@ use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 
 /// The target setup rate of two session processors, relative to one.
-const TWO_PROCESSOR_TARGET: f64 = 1.7;
+const TWO_PROCESSOR_SPEEDUP_TARGET: f64 = 1.7;
 /// The target setup rate on one core, relative to conntrackd.
-const ONE_CORE_TARGET: f64 = 1.5;
+const CONNTRACKD_RATE_RATIO_TARGET: f64 = 1.5;
 /// The target for the 99th percentile of first-packet latency, at 80 % of the maximum setup rate.
 const P99_LATENCY_TARGET: Duration = Duration::from_millis(1);
 
@@ -191,7 +191,7 @@ fn one_core_case(round: SetupRound, sessions: u32) -> BenchCase {
         "new sessions on one core",
         &[round.committed_rate],
         (conntrackd::CONNTRACKD_LABEL, &[round.conntrackd_rate]),
-        ONE_CORE_TARGET,
+        CONNTRACKD_RATE_RATIO_TARGET,
     );
     case.bar = format!(
         "{}, {:.2} x bare conntrack",
@@ -217,8 +217,8 @@ fn two_processor_case(
         peer: Some(one_core_rate),
         peer_name: "Tandem, one processor on one core".to_owned(),
         ratio: Some(ratio),
-        bar: format!("{ratio:.2} x as many as one opens (target {TWO_PROCESSOR_TARGET})"),
-        pass: Some(ratio >= TWO_PROCESSOR_TARGET),
+        bar: format!("{ratio:.2} x as many as one opens (target {TWO_PROCESSOR_SPEEDUP_TARGET})"),
+        pass: Some(ratio >= TWO_PROCESSOR_SPEEDUP_TARGET),
         details: json!({ "sessions": sessions }),
     }
 }

@@ -19,7 +19,7 @@ use types::Giid;
 use super::table::{random_address_v4, random_address_v6};
 use super::{per_second, wan_next_hop};
 use lab::topology::PairNetwork;
-use lab::topology::pair_witness::{CLIENT, SERVER, net};
+use lab::topology::pair_witness::{CLIENT, SERVER, ip_prefix};
 use lab::zebra::bgp_route_message;
 
 /// Number of timed lookups per table and address family.
@@ -36,7 +36,7 @@ const ROUTES_PER_SYSCALL: usize = 1_000;
 pub(super) fn measure_lookup_rates(prefixes: &[IpNet], clock: Clock) -> Result<[(f64, f64); 2]> {
     let path = |origin, distance| Path::new(origin, distance, Target::single_hop(Giid(2), None));
     let (mut configured, mut learnt) = (Fib::default(), Fib::default());
-    for subnet in [net(CLIENT, 24), net(SERVER, 24)] {
+    for subnet in [ip_prefix(CLIENT, 24), ip_prefix(SERVER, 24)] {
         configured.insert_if_better(subnet, path(Origin::Connected, 0));
     }
     let mut theirs = JointPrefixMap::<IpNet, Arc<Path>>::new();

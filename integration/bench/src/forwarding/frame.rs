@@ -3,7 +3,7 @@
 use std::net::SocketAddrV4;
 
 use types::{MacAddr, Protocol};
-use wire::checksum::{Sum, transport};
+use wire::checksum::{Sum, transport_checksum};
 
 /// Length of a 64-byte Ethernet frame without its four bytes of frame check sequence.
 pub(crate) const FRAME_BYTES: usize = 60;
@@ -23,14 +23,14 @@ pub(crate) struct FrameHeaders {
 
 /// The session index and sequence number that identify a benchmark frame, carried in its payload.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct FrameLabel {
+pub(crate) struct FrameId {
     /// The session's index.
     pub(crate) session: u16,
     /// The frame's sequence number within the session.
     pub(crate) sequence: u64,
 }
 
-impl FrameLabel {
+impl FrameId {
     /// Encodes the payload: session, sequence number, and eight bytes derived from both.
     fn to_payload(self) -> [u8; PAYLOAD_BYTES] {
         let mixed =
@@ -61,7 +61,7 @@ impl FrameLabel {
 }
 
 /// Builds the frame for `hop` and `label`, with valid checksums.
-pub(crate) fn build_frame(hop: &FrameHeaders, label: FrameLabel) -> [u8; FRAME_BYTES] {
+pub(crate) fn build_frame(hop: &FrameHeaders, label: FrameId) -> [u8; FRAME_BYTES] {
     let (source, target) = (*hop.source.ip(), *hop.target.ip());
     let payload = label.to_payload();
     let length = u16::try_from(PAYLOAD_BYTES + 8).unwrap_or(0);
@@ -79,7 +79,7 @@ pub(crate) fn build_frame(hop: &FrameHeaders, label: FrameLabel) -> [u8; FRAME_B
         ]
         .concat()
     };
-    let checksum = transport(source.into(), target.into(), Protocol::UDP, &message(0));
+    let checksum = transport_checksum(source.into(), target.into(), Protocol::UDP, &message(0));
     // A computed checksum of zero is sent as all ones, because zero means no checksum (RFC 768).
     let checksum = checksum.filter(|sum| *sum != 0).unwrap_or(0xffff);
     let header = |checksum: u16| {
@@ -124,14 +124,14 @@ mod tests {
             target: "203.0.113.10:7".parse().unwrap(),
             ttl: 64,
         };
-        let label = FrameLabel {
+        let label = FrameId {
             session: 77,
             sequence: 0x0102_0304_0506_0708,
         };
 
         let frame = build_frame(&hop, label);
 
-        assert_eq!(FrameLabel::from_frame(&frame), Some(label));
+        assert_eq!(FrameId::from_frame(&frame), Some(label));
         let parsed = wire::packet::parse(&frame);
         assert!(
             matches!(parsed, Ok(wire::packet::Frame::Ip(_))),
@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn udp_checksum_field_is_never_zero() {
         let target = "203.0.113.10:7".parse().unwrap();
-        let label = FrameLabel {
+        let label = FrameId {
             session: 0,
             sequence: 0,
         };

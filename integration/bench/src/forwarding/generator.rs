@@ -6,7 +6,7 @@ use std::thread::JoinHandle;
 
 use anyhow::Context as _;
 
-use super::frame::{FRAME_BYTES, FrameLabel, build_frame};
+use super::frame::{FRAME_BYTES, FrameId, build_frame};
 use super::session::EstablishedSessions;
 use lab::host::Host;
 use lab::netns::NamespaceError;
@@ -30,9 +30,7 @@ impl Generator {
             .flat_map(|sequence| {
                 (0..)
                     .zip(&sessions.headers)
-                    .map(move |(session, (hop, _))| {
-                        build_frame(hop, FrameLabel { session, sequence })
-                    })
+                    .map(move |(session, (hop, _))| build_frame(hop, FrameId { session, sequence }))
             })
             .collect();
         let sent = Arc::<AtomicU64>::default();

@@ -45,7 +45,7 @@ const MAX_SOCKET_SESSIONS: u32 = 4096;
 /// Initial period that is not measured, while caches warm up and queues fill.
 const WARM_UP_TIME: Duration = Duration::from_millis(500);
 /// The CPU core on which the traffic generator and the sink run.
-pub(super) const LAB_CORE: usize = 0;
+pub(super) const GENERATOR_CORE: usize = 0;
 /// The CPU core on which the node under test runs.
 pub(super) const NODE_CORE: usize = 1;
 
@@ -275,7 +275,7 @@ pub(super) fn start_node(
     // The process inherits the cores from this thread, and each of its threads from it.
     set_affinity(Pid::from_raw(0), cores)?;
     let node = Process::start(host, "a", command, &home.join("log"));
-    pin_to_core(LAB_CORE)?;
+    pin_to_core(GENERATOR_CORE)?;
     Ok(node?)
 }
 

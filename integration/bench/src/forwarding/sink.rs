@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use socket2::Socket;
 use types::MacAddr;
 
-use super::frame::{FrameHeaders, FrameLabel, build_frame};
+use super::frame::{FrameHeaders, FrameId, build_frame};
 use super::session::EstablishedSessions;
 use lab::host::{Host, NetChange};
 use lab::netns::NamespaceError;
@@ -117,7 +117,7 @@ fn check_frame(frame: &[u8], expected: &[FrameHeaders]) -> FrameCheck {
             FrameCheck::Incorrect
         };
     }
-    let right = FrameLabel::from_frame(frame).is_some_and(|label| {
+    let right = FrameId::from_frame(frame).is_some_and(|label| {
         let hop = expected.get(usize::from(label.session));
         hop.is_some_and(|hop| build_frame(hop, label) == frame)
     });

@@ -90,7 +90,7 @@ fn run_benchmark(args: &ManagementArgs, sandbox: &Sandbox) -> anyhow::Result<boo
 }
 
 /// Builds a benchmark case that passes if the highest of `values` is below `target`.
-fn worst_case(name: &str, values: &[f64], target: f64) -> report::BenchCase {
+fn max_below_target_case(name: &str, values: &[f64], target: f64) -> report::BenchCase {
     let worst = values.iter().copied().fold(0.0, f64::max);
     report::absolute_target_case(
         name,

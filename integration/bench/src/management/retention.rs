@@ -16,7 +16,7 @@ use runtime::Clock;
 use types::retention::{Retention, Tier};
 use types::stat::MetricKind;
 
-use super::worst_case;
+use super::max_below_target_case;
 use crate::report::BenchCase;
 use lab::progress::Progress;
 
@@ -70,17 +70,17 @@ pub(super) fn measure_history_cost(
     progress.step("checking queries against a reference model");
     let queries = time_cold_queries(count, directory, clock)?;
     Ok(vec![
-        worst_case(
+        max_below_target_case(
             &format!("{count} series of 180 days on the disk, at most, MiB"),
             &disk,
             2_048.0,
         ),
-        worst_case(
+        max_below_target_case(
             "one sample with all that it completes, worst, ms of a core",
             &ingests,
             250.0,
         ),
-        worst_case(
+        max_below_target_case(
             "one series of 180 days read, none of it in memory, worst, ms",
             &queries,
             50.0,

@@ -115,7 +115,7 @@ impl HistoryRecorder {
     }
 
     /// The number of commits at `side` with a definite outcome, including those rejected as stale.
-    pub(crate) fn decided_commits(&self, side: Side) -> usize {
+    pub(crate) fn commits_with_known_outcome(&self, side: Side) -> usize {
         let records = self.0.lock();
         let of_side = records.commits.iter().filter(|(asked, commit)| {
             *asked == side && !matches!(commit.outcome, CommitReply::Unknown)

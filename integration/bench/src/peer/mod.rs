@@ -17,7 +17,7 @@ use lab::host::{Host, NetChange, UnknownUnicast};
 use lab::process::Process;
 use lab::progress::Progress;
 use lab::sandbox::Sandbox;
-use lab::topology::pair_witness::net;
+use lab::topology::pair_witness::ip_prefix;
 use lab::topology::{PairNetwork, Side};
 use lab::traffic::unix_nanos;
 
@@ -232,7 +232,7 @@ impl KeepalivedPair {
         };
         Ok(SessionCounts {
             tcp_connections,
-            background: all.saturating_sub(tcp_connections),
+            idle_udp_sessions: all.saturating_sub(tcp_connections),
         })
     }
 
@@ -264,7 +264,7 @@ impl RouterPair for KeepalivedPair {
         wanted: SessionCounts,
         progress: &Progress,
     ) -> anyhow::Result<Side> {
-        let time_limit = wanted.extend_timeout(READY_TIMEOUT);
+        let time_limit = wanted.add_replication_time(READY_TIMEOUT);
         let deadline = self.clock.now() + time_limit;
         loop {
             self.check_running()?;
@@ -275,7 +275,8 @@ impl RouterPair for KeepalivedPair {
             };
             if let Some(active) = active
                 && copied.tcp_connections >= wanted.tcp_connections
-                && copied.background >= wanted.background / 100 * MIN_REPLICATED_PERCENT
+                && copied.idle_udp_sessions
+                    >= wanted.idle_udp_sessions / 100 * MIN_REPLICATED_PERCENT
                 && self.clock.now() >= self.takeover_ready_at
             {
                 return Ok(active);
@@ -362,8 +363,8 @@ fn prepare_kernel(host: &Host, side: Side) -> anyhow::Result<()> {
         );
         host.set_sysctl(&format!("ipv6.conf.{device}.disable_ipv6"), "0")?;
         host.apply(&[
-            NetChange::Address(device, net(address, 24)),
-            NetChange::Address(device, net(v6, 64)),
+            NetChange::Address(device, ip_prefix(address, 24)),
+            NetChange::Address(device, ip_prefix(v6, 64)),
         ])?;
         host.set_sysctl(&format!("ipv4.conf.{device}.arp_ignore"), "1")?;
         host.set_sysctl(&format!("ipv4.conf.{device}.rp_filter"), "0")?;

@@ -19,7 +19,7 @@ use serde::Serialize;
 use super::super::forwarding::session::device_mac;
 use super::super::peer::{MissingPackages, check_programs, program_path, run_to_completion};
 use super::frames::{FRAME_BYTES, FrameBuilder};
-use super::tandem::{MIN_RATE_FRACTION, count_f64};
+use super::tandem::{MIN_RATE_FRACTION, count_to_f64};
 use lab::host::{Host, NetChange};
 use lab::link::Wire;
 use lab::process::Process;
@@ -107,7 +107,7 @@ pub(super) fn measure_rate(
     std::thread::sleep(SYNC_GRACE_PERIOD);
     let held = routers.standby_connections()?;
     let created = kernel_connections(&routers.active)?;
-    let created_per_second = count_f64(count) / seconds;
+    let created_per_second = count_to_f64(count) / seconds;
     let step = ConntrackdRateResult {
         keeps: cache_mode,
         offered_per_second: rate,
@@ -115,8 +115,8 @@ pub(super) fn measure_rate(
         created,
         held_after_a_second: held,
         // Frames that the kernel dropped before tracking them do not count against conntrackd.
-        holds: created_per_second >= MIN_RATE_FRACTION * count_f64(rate)
-            && count_f64(created) >= MIN_RATE_FRACTION * count_f64(count)
+        holds: created_per_second >= MIN_RATE_FRACTION * count_to_f64(rate)
+            && count_to_f64(created) >= MIN_RATE_FRACTION * count_to_f64(count)
             && held + CONNTRACKD_OWN_FLOWS >= created,
     };
     progress.step(&format!(
@@ -247,14 +247,14 @@ impl ConntrackdRouters {
                 let file = self.router_directory(2).join("conntrackd.conf");
                 let mut command = Command::new(program_path("conntrackd")?);
                 command.arg("-C").arg(file).arg("-s");
-                external_entries(&command_stdout(&self.standby, command)?)
+                parse_external_cache_size(&command_stdout(&self.standby, command)?)
             }
         }
     }
 }
 
 /// The size of the external cache in the output of `conntrackd -s`.
-pub(crate) fn external_entries(statistics: &str) -> anyhow::Result<u64> {
+pub(crate) fn parse_external_cache_size(statistics: &str) -> anyhow::Result<u64> {
     let (_, external) = statistics
         .split_once("cache external")
         .context("conntrackd has no external cache")?;

@@ -8,7 +8,7 @@ use wire::packet::{Frame, IpPacket, parse};
 use wire::rewrite::translate;
 
 pub(super) use super::super::forwarding::frame::FRAME_BYTES;
-use super::super::forwarding::frame::{FrameHeaders, FrameLabel, build_frame};
+use super::super::forwarding::frame::{FrameHeaders, FrameId, build_frame};
 use super::site;
 
 /// Builds the frame of any numbered session from a template.
@@ -28,7 +28,7 @@ impl FrameBuilder {
             target: "203.0.113.10:443".parse()?,
             ttl: 64,
         };
-        let label = FrameLabel {
+        let label = FrameId {
             session: 0,
             sequence: 0,
         };

@@ -58,7 +58,7 @@ impl FrameSchedule {
     }
 
     /// The number of the first frame that is not yet due at `now`.
-    fn first_not_due(&self, now: u64) -> u64 {
+    fn first_future_frame(&self, now: u64) -> u64 {
         let rate = self.frames_per_second.load(Ordering::SeqCst);
         let elapsed = now.saturating_sub(self.started_ns.load(Ordering::Relaxed));
         let count = u128::from(elapsed) * u128::from(rate) / 1_000_000_000;
@@ -244,7 +244,7 @@ impl FrameSource {
         let now = load.clock.now().as_nanos();
         let first = load.new_sessions.next_frame.load(Ordering::Relaxed);
         let mut next = first;
-        let due = load.new_sessions.first_not_due(now);
+        let due = load.new_sessions.first_future_frame(now);
         while next < due && batch.push(&self.frames.for_session(next)?, Offload::None) {
             next += 1;
         }
@@ -255,7 +255,7 @@ impl FrameSource {
             load.max_delay_ns.fetch_max(late, Ordering::Relaxed);
         }
         let mut known = load.existing_sessions.next_frame.load(Ordering::Relaxed);
-        let due = load.existing_sessions.first_not_due(now);
+        let due = load.existing_sessions.first_future_frame(now);
         while next > 0 && known < due {
             let frame = self.frames.for_session(site::hash_number(known) % next)?;
             if !batch.push(&frame, Offload::None) {

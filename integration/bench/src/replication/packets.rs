@@ -8,7 +8,7 @@ use runtime::Clock;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::report::BATCHING_TOLERANCE;
+use super::report::MIN_TARGET_RATE_FRACTION;
 use super::tandem::{SYNC_GRACE_PERIOD, TARGET_LAG_P99_MS};
 use crate::background::BackgroundSessions;
 use lab::demo::testbed::Testbed;
@@ -60,7 +60,7 @@ impl PacketBench {
         };
         let mut testbed = Testbed::build(sandbox, options, clock, progress)?;
         let active = testbed.wait_until_ready(progress)?;
-        let traffic = BackgroundSessions::attach(
+        let traffic = BackgroundSessions::add_hosts(
             testbed.cluster.network(),
             u32::try_from(sessions)? + WARM_UP_SESSIONS,
         )?;
@@ -111,7 +111,7 @@ impl PacketBench {
             lag_p99_ms,
             holds: held >= all
                 && lag_p99_ms < TARGET_LAG_P99_MS
-                && created_per_second >= BATCHING_TOLERANCE * count(rate)?,
+                && created_per_second >= MIN_TARGET_RATE_FRACTION * count(rate)?,
         })
     }
 

@@ -12,7 +12,7 @@ use super::{ReplicationArgs, ReplicationResults};
 const TARGET_SESSIONS_PER_SECOND: f64 = 100_000.0;
 /// Fraction of the target rate that still passes. The generator batches frames for 1 ms, which lengthens a one-second
 /// run by 0.1 %.
-pub(super) const BATCHING_TOLERANCE: f64 = 0.999;
+pub(super) const MIN_TARGET_RATE_FRACTION: f64 = 0.999;
 /// Target time to resynchronise a full table to an empty standby.
 const TARGET_RESYNC_SECONDS: f64 = 20.0;
 /// Maximum packet loss on the active node during resynchronisation, in percent.
@@ -204,7 +204,7 @@ fn packet_rate_case(results: &ReplicationResults) -> BenchCase {
         peer_name: conntrackd::CONNTRACKD_NAME.to_owned(),
         ratio: peer.map(|peer| ours / peer),
         bar: format!("ours >= {TARGET_SESSIONS_PER_SECOND}, lag p99 < {TARGET_LAG_P99_MS} ms"),
-        pass: Some(ours >= TARGET_SESSIONS_PER_SECOND * BATCHING_TOLERANCE),
+        pass: Some(ours >= TARGET_SESSIONS_PER_SECOND * MIN_TARGET_RATE_FRACTION),
         details: json!({ "unit": "sessions/s", "best": best }),
     }
 }
@@ -228,7 +228,7 @@ fn rate_case(results: &ReplicationResults, best: Option<&RateResult>) -> BenchCa
         ),
         ratio: peer.map(|peer| ours / peer),
         bar: format!("ours >= {TARGET_SESSIONS_PER_SECOND}, lag p99 < {TARGET_LAG_P99_MS} ms"),
-        pass: Some(ours >= TARGET_SESSIONS_PER_SECOND * BATCHING_TOLERANCE),
+        pass: Some(ours >= TARGET_SESSIONS_PER_SECOND * MIN_TARGET_RATE_FRACTION),
         details: json!({ "unit": "sessions/s", "best": best }),
     }
 }

@@ -106,7 +106,7 @@ impl TandemBench<'_> {
         let standby = cluster.status(STANDBY_MEMBER)?;
         let active = cluster.status(ACTIVE_MEMBER)?;
         let used = cluster.cpu_seconds()?;
-        let created_per_second = count_f64(count) / (active.took_ms / 1e3);
+        let created_per_second = count_to_f64(count) / (active.took_ms / 1e3);
         let step = RateResult {
             offered_per_second: rate,
             created_per_second,
@@ -119,7 +119,7 @@ impl TandemBench<'_> {
                 && standby.digest == active.digest
                 && standby.sessions == count
                 && standby.lag.p99_ms < TARGET_LAG_P99_MS
-                && created_per_second >= MIN_RATE_FRACTION * count_f64(rate),
+                && created_per_second >= MIN_RATE_FRACTION * count_to_f64(rate),
         };
         self.print_progress(&step, &active);
         Ok(step)
@@ -169,7 +169,7 @@ impl TandemBench<'_> {
             offered_per_second: rate,
             witness_kbit_per_second,
             witness_mib,
-            keeps_up: committed.is_ok() && MIN_RATE_FRACTION * took <= count_f64(seconds),
+            keeps_up: committed.is_ok() && MIN_RATE_FRACTION * took <= count_to_f64(seconds),
         })
     }
 
@@ -195,7 +195,7 @@ impl TandemBench<'_> {
         cluster.wait_until("all sessions are created", time_limit, all_offered)?;
         let elapsed = (self.clock.now() - started).as_secs_f64();
         let witness_bytes = cluster.link_bytes(WITNESS_MEMBER)? - bytes_before;
-        Ok(count_f64(witness_bytes) * 8.0 / 1e3 / elapsed)
+        Ok(count_to_f64(witness_bytes) * 8.0 / 1e3 / elapsed)
     }
 
     /// Fills a cluster with `sessions` sessions, then restarts the standby while the active node keeps forwarding.
@@ -225,8 +225,8 @@ impl TandemBench<'_> {
             })?;
         let elapsed = (self.clock.now() - started).as_secs_f64();
         let after_resync = cluster.status(ACTIVE_MEMBER)?;
-        let packets_per_second = count_f64(after_resync.sent - before.sent) / elapsed;
-        let offered_per_second = count_f64(RESYNC_LOAD.new_rate + RESYNC_LOAD.known_rate);
+        let packets_per_second = count_to_f64(after_resync.sent - before.sent) / elapsed;
+        let offered_per_second = count_to_f64(RESYNC_LOAD.new_rate + RESYNC_LOAD.known_rate);
         cluster.set_load(OfferedLoad::default())?;
         std::thread::sleep(SYNC_GRACE_PERIOD);
         let (active, standby) = (
@@ -234,14 +234,14 @@ impl TandemBench<'_> {
             cluster.status(STANDBY_MEMBER)?,
         );
         let bytes = |select: fn(&[u64; 2]) -> u64| {
-            count_f64(select(&full).saturating_sub(select(&empty))) / count_f64(sessions)
+            count_to_f64(select(&full).saturating_sub(select(&empty))) / count_to_f64(sessions)
         };
         Ok(FullTableResult {
             sessions,
             bytes_a_session: [bytes(|[a, _]| *a), bytes(|[_, b]| *b)],
             witness_mib: bytes_to_mib(cluster.witness_peak_bytes()),
             resync_seconds: resync.as_secs_f64(),
-            new_per_second: count_f64(after_resync.opened - before.opened) / elapsed,
+            new_per_second: count_to_f64(after_resync.opened - before.opened) / elapsed,
             packets_per_second,
             missing_percent: (1.0 - packets_per_second / offered_per_second).max(0.0) * 100.0,
             dropped: after_resync.dropped - before.dropped,
@@ -288,13 +288,13 @@ fn warm_up(cluster: &mut BenchCluster<'_>) {
 }
 
 fn bytes_to_mib(bytes: u64) -> f64 {
-    count_f64(bytes) / f64::from(1 << 20)
+    count_to_f64(bytes) / f64::from(1 << 20)
 }
 
 fn cpu_us_per_session(before: [f64; 3], after: [f64; 3], count: u64) -> [f64; 3] {
     let [a0, b0, c0] = before;
     let [a1, b1, c1] = after;
-    [a1 - a0, b1 - b0, c1 - c0].map(|seconds| seconds * 1e6 / count_f64(count))
+    [a1 - a0, b1 - b0, c1 - c0].map(|seconds| seconds * 1e6 / count_to_f64(count))
 }
 
 /// Converts a count to `f64`. Exact up to 2^53, which no count here reaches.
@@ -302,6 +302,6 @@ fn cpu_us_per_session(before: [f64; 3], after: [f64; 3], count: u64) -> [f64; 3]
     clippy::cast_precision_loss,
     reason = "counts of one run are far below 2^53"
 )]
-pub(super) const fn count_f64(count: u64) -> f64 {
+pub(super) const fn count_to_f64(count: u64) -> f64 {
     count as f64
 }

@@ -24,7 +24,7 @@ pub(super) fn wait_for_ctrl_c(
     fs::create_dir_all(&directory)?;
     let hosts = testbed.cluster.network().hosts();
     for host in hosts {
-        name_namespace(host, &directory.join(host.name()))?;
+        bind_namespace_to_file(host, &directory.join(host.name()))?;
     }
     let names: Vec<_> = hosts.iter().map(|host| host.name()).collect();
     println!(
@@ -110,7 +110,7 @@ pub(super) fn enable_api(
 }
 
 /// Gives a namespace a name in the file system, as `ip netns` would.
-fn name_namespace(host: &Host, file: &Path) -> anyhow::Result<()> {
+fn bind_namespace_to_file(host: &Host, file: &Path) -> anyhow::Result<()> {
     File::create(file)?;
     let namespace = host.netns().path();
     mount(

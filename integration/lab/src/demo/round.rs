@@ -85,7 +85,7 @@ pub(super) fn run_round(
         "round {number}: node {} is active; SIGKILL and all its links cut",
         active.name()
     ));
-    let failed_at = testbed.cluster.fail(active)?;
+    let failed_at = testbed.cluster.kill_and_cut_links(active)?;
     traffic.tcp.start_liveness_check();
     let clock = testbed.clock;
     let tcp =
@@ -145,7 +145,7 @@ pub(super) fn restore_node(
         dead.name()
     ));
     let started = testbed.clock.now();
-    testbed.cluster.revive(dead)?;
+    testbed.cluster.restart_and_restore_links(dead)?;
     testbed.wait_until_ready(progress)?;
     let took = testbed.clock.now().saturating_since(started);
     round.return_ms = Some(nanos_to_millis(

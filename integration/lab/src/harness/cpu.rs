@@ -10,7 +10,7 @@ const LOAD_SAMPLE_TIME: Duration = Duration::from_millis(400);
 /// Maximum CPU load at which another test case may start. Above it, a starting cluster makes running ones miss Raft
 /// heartbeats.
 const MAX_BUSY_PERCENT: u64 = 55;
-/// The CPU time that [`gets_half_a_core`] tries to consume, which is several scheduler time slices.
+/// The CPU time that [`spinning_thread_gets_half_a_core`] tries to consume, which is several scheduler time slices.
 const PROBE_CPU_TIME: Duration = Duration::from_millis(15);
 
 /// Measures the CPU load briefly, and returns whether another test case may start. An unknown load counts as low.
@@ -21,12 +21,12 @@ pub(super) fn has_cpu_headroom() -> bool {
         let busy = after.busy.saturating_sub(before.busy);
         let spare = after.available.saturating_sub(before.available);
         busy * 100 <= (busy + spare) * MAX_BUSY_PERCENT
-    }) && gets_half_a_core()
+    }) && spinning_thread_gets_half_a_core()
 }
 
 /// Whether this thread gets over half a core while it spins. Niced processes in another session or cgroup do not yield
 /// to it.
-fn gets_half_a_core() -> bool {
+fn spinning_thread_gets_half_a_core() -> bool {
     let used = || ClockId::CLOCK_THREAD_CPUTIME_ID.now().map(Duration::from);
     let Ok(before) = used() else {
         return true;

@@ -32,7 +32,7 @@ use supervise::supervise;
 /// Exit code of a command that failed with an error.
 const EXIT_FAILED: u8 = 1;
 
-const STAGE_VARIABLE: &str = "TANDEM_LAB_STAGE";
+const SANDBOX_STAGE_ENV_VAR: &str = "TANDEM_LAB_STAGE";
 const DIRECTORY_VARIABLE: &str = "TANDEM_LAB_DIRECTORY";
 const OUTER_PID_VARIABLE: &str = "TANDEM_LAB_OUTER";
 const USER_NS_VARIABLE: &str = "TANDEM_LAB_USERS";
@@ -120,7 +120,7 @@ pub fn run_sandboxed(
 /// Must be called before the process has a second thread: the kernel refuses user namespaces to processes with threads.
 /// Returns in both the outer and the inner process; [`SandboxSide`] says which one this is.
 pub fn enter() -> Result<SandboxSide, SandboxError> {
-    match std::env::var(STAGE_VARIABLE).as_deref() {
+    match std::env::var(SANDBOX_STAGE_ENV_VAR).as_deref() {
         Ok("inside") => Ok(SandboxSide::Inside(sandbox_from_env()?)),
         Ok("init") => Ok(SandboxSide::Outside(run_init()?)),
         _ => Ok(SandboxSide::Outside(run_outer()?)),
@@ -128,15 +128,15 @@ pub fn enter() -> Result<SandboxSide, SandboxError> {
 }
 
 /// Whether this is the process that the user started, and not a copy made by [`enter`].
-pub fn is_outside() -> bool {
-    std::env::var_os(STAGE_VARIABLE).is_none()
+pub fn is_outside_sandbox() -> bool {
+    std::env::var_os(SANDBOX_STAGE_ENV_VAR).is_none()
 }
 
 /// Builds a command for a `program` that calls [`enter`], so that it gets a new sandbox even if the caller is already
 /// in one.
 pub fn nested_command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
-    command.env_remove(STAGE_VARIABLE);
+    command.env_remove(SANDBOX_STAGE_ENV_VAR);
     command
 }
 
@@ -161,7 +161,7 @@ fn sandbox_from_env() -> Result<Sandbox, SandboxError> {
 fn run_outer() -> Result<ExitCode, SandboxError> {
     let scratch = RunDirectory::create().map_err(SandboxError::CreateDirectory)?;
     // In a chroot, /proc/self/exe gives a usable path only before the mount namespace changes.
-    let mut init = stage_command("init", scratch.path())?;
+    let mut init = reexec_command("init", scratch.path())?;
     raise_limits();
     let users = match unshare_namespaces()? {
         UserNamespace::Own => "own",
@@ -191,17 +191,17 @@ fn run_init() -> Result<ExitCode, SandboxError> {
         Err(errno) => return Err(SandboxError::Mount(errno)),
     }
     let directory = std::env::var_os(DIRECTORY_VARIABLE).ok_or(SandboxError::NoDirectory)?;
-    supervise(stage_command("inside", Path::new(&directory))?)
+    supervise(reexec_command("inside", Path::new(&directory))?)
 }
 
 /// A command that re-executes this program, with its arguments, as the sandbox stage `name`.
-fn stage_command(name: &str, directory: &Path) -> Result<Command, SandboxError> {
+fn reexec_command(name: &str, directory: &Path) -> Result<Command, SandboxError> {
     let program = std::env::current_exe().map_err(SandboxError::LocateExecutable)?;
     let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
     let mut command = Command::new(program);
     command
         .args(arguments)
-        .env(STAGE_VARIABLE, name)
+        .env(SANDBOX_STAGE_ENV_VAR, name)
         .env(DIRECTORY_VARIABLE, directory);
     Ok(command)
 }

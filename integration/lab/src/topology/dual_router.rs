@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use super::files::{SiteOptions, site_config};
-use super::pair_witness::{CLIENT, WAN_ADDRESS, net};
+use super::pair_witness::{CLIENT, WAN_ADDRESS, ip_prefix};
 use super::{GroupLayout, PairNetwork, Side};
 use crate::cluster::MemberFile;
 use crate::host::{HostError, NetChange};
@@ -12,7 +12,7 @@ use crate::host::{HostError, NetChange};
 /// Adds the server's return route to the LAN.
 pub fn add_return_route(network: &PairNetwork) -> Result<(), HostError> {
     network.server.apply(&[NetChange::Route {
-        to: net(CLIENT, 24).trunc(),
+        to: ip_prefix(CLIENT, 24).trunc(),
         via: WAN_ADDRESS.into(),
     }])
 }

@@ -173,13 +173,13 @@ impl PairNetwork {
         )?;
         let witness = Host::new("witness")?;
         let witness_link = switch.connect(&witness, PortConfig::new("ha", "ha0"))?;
-        witness.apply(&[NetChange::Address("ha0", net(WITNESS_ADDRESS, 24))])?;
+        witness.apply(&[NetChange::Address("ha0", ip_prefix(WITNESS_ADDRESS, 24))])?;
         let node_a = create_node_host(&switch, Side::A, unknown_unicast)?;
         let node_b = create_node_host(&switch, Side::B, unknown_unicast)?;
         let direct = Wire::between(&node_a.host, &node_b.host, "ha1")?;
         for (side, node) in [(Side::A, &node_a), (Side::B, &node_b)] {
             node.host
-                .apply(&[NetChange::Address("ha1", net(side.ha1_address(), 30))])?;
+                .apply(&[NetChange::Address("ha1", ip_prefix(side.ha1_address(), 30))])?;
         }
         Ok(Self {
             switch,
@@ -328,7 +328,7 @@ fn create_node_host(
     let lan = connect(1, "lan", "lan0", unknown_unicast)?;
     let wan = connect(2, "wan", "wan0", unknown_unicast)?;
     let ha = connect(3, "ha", "ha0", UnknownUnicast::Flood)?;
-    host.apply(&[NetChange::Address("ha0", net(side.ha0_address(), 24))])?;
+    host.apply(&[NetChange::Address("ha0", ip_prefix(side.ha0_address(), 24))])?;
     Ok(NodeHost { host, lan, wan, ha })
 }
 
@@ -351,32 +351,32 @@ fn create_end_host(
 }
 
 fn client_addresses() -> [IpNet; 2] {
-    [net(CLIENT, 24), net(CLIENT_V6, 64)]
+    [ip_prefix(CLIENT, 24), ip_prefix(CLIENT_V6, 64)]
 }
 
 fn client_routes() -> Vec<(IpNet, IpAddr)> {
     vec![
         (default_prefix(), LAN_GATEWAY.into()),
-        (net(Ipv6Addr::UNSPECIFIED, 0), LAN_GATEWAY_V6.into()),
+        (ip_prefix(Ipv6Addr::UNSPECIFIED, 0), LAN_GATEWAY_V6.into()),
     ]
 }
 
 fn server_addresses() -> [IpNet; 2] {
-    [net(SERVER, 24), net(SERVER_V6, 64)]
+    [ip_prefix(SERVER, 24), ip_prefix(SERVER_V6, 64)]
 }
 
 /// The server's routes. There is no IPv4 route to the LAN, so that only translated packets get replies.
 fn server_routes() -> Vec<(IpNet, IpAddr)> {
-    vec![(net(CLIENT_V6, 64), WAN_ADDRESS_V6.into())]
+    vec![(ip_prefix(CLIENT_V6, 64), WAN_ADDRESS_V6.into())]
 }
 
 /// The IPv4 default prefix, 0.0.0.0/0.
 pub fn default_prefix() -> IpNet {
-    net(Ipv4Addr::UNSPECIFIED, 0)
+    ip_prefix(Ipv4Addr::UNSPECIFIED, 0)
 }
 
 /// Builds a prefix from an address and a length. An invalid length gives a host prefix.
-pub fn net(address: impl Into<IpAddr>, length: u8) -> IpNet {
+pub fn ip_prefix(address: impl Into<IpAddr>, length: u8) -> IpNet {
     let address = address.into();
     IpNet::new(address, length).unwrap_or_else(|_| address.into())
 }

@@ -12,7 +12,7 @@ use crate::cluster::MemberFile;
 use crate::host::{Host, HostError, NetChange};
 use crate::link::Wire;
 
-use super::pair_witness::{CLIENT, LAN_GATEWAY, SERVER, SERVER_V6, default_prefix, net};
+use super::pair_witness::{CLIENT, LAN_GATEWAY, SERVER, SERVER_V6, default_prefix, ip_prefix};
 
 /// The hosts of the single-node topology: generator, node and sink.
 #[derive(Debug)]
@@ -37,15 +37,15 @@ impl SingleNodeNetwork {
         Wire::between(&generator, &node, "lan0")?;
         Wire::between(&node, &sink, "wan0")?;
         generator.apply(&[
-            NetChange::Address("lan0", net(CLIENT, 24)),
+            NetChange::Address("lan0", ip_prefix(CLIENT, 24)),
             NetChange::Route {
                 to: default_prefix(),
                 via: LAN_GATEWAY.into(),
             },
         ])?;
         sink.apply(&[
-            NetChange::Address("wan0", net(SERVER, 24)),
-            NetChange::Address("wan0", net(SERVER_V6, 64)),
+            NetChange::Address("wan0", ip_prefix(SERVER, 24)),
+            NetChange::Address("wan0", ip_prefix(SERVER_V6, 64)),
         ])?;
         Ok(Self {
             generator,

@@ -13,7 +13,9 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use super::pair_witness::{SERVER, SERVER_V6, WAN_ADDRESS, WAN_ADDRESS_V6, default_prefix, net};
+use super::pair_witness::{
+    SERVER, SERVER_V6, WAN_ADDRESS, WAN_ADDRESS_V6, default_prefix, ip_prefix,
+};
 use super::{PairNetwork, Side, SiteOptions};
 use crate::cluster::MemberFile;
 use crate::host::{Host, NetChange};
@@ -87,20 +89,20 @@ impl Hub {
         Wire::between(provider, &router, "net1")?;
         Wire::between(&router, &server, "lan0")?;
         provider.apply(&[
-            NetChange::Address("net0", net(PROVIDER_ADDRESS, 24)),
-            NetChange::Address("net0", net([0x2001, 0xdb8, 3, 0, 0, 0, 0, 1], 64)),
-            NetChange::Address("net1", net([198, 19, 1, 1], 24)),
+            NetChange::Address("net0", ip_prefix(PROVIDER_ADDRESS, 24)),
+            NetChange::Address("net0", ip_prefix([0x2001, 0xdb8, 3, 0, 0, 0, 0, 1], 64)),
+            NetChange::Address("net1", ip_prefix([198, 19, 1, 1], 24)),
         ])?;
         provider.enable_forwarding()?;
         server.apply(&[
-            NetChange::Address("lan0", net(FILE_SERVER, 24)),
-            NetChange::Address("lan0", net(FILE_SERVER_V6, 64)),
+            NetChange::Address("lan0", ip_prefix(FILE_SERVER, 24)),
+            NetChange::Address("lan0", ip_prefix(FILE_SERVER_V6, 64)),
             NetChange::Route {
                 to: default_prefix(),
                 via: [198, 19, 0, 1].into(),
             },
             NetChange::Route {
-                to: net(Ipv6Addr::UNSPECIFIED, 0),
+                to: ip_prefix(Ipv6Addr::UNSPECIFIED, 0),
                 via: [0x2001, 0xdb8, 4, 0, 0, 0, 0, 1].into(),
             },
         ])?;
@@ -134,7 +136,7 @@ impl Hub {
     }
 
     /// Kills the hub's process and deletes its data directory.
-    pub fn wipe(&mut self) -> Result<()> {
+    pub fn kill_and_delete_data(&mut self) -> Result<()> {
         if let Some(mut process) = self.process.take() {
             process.kill()?;
         }

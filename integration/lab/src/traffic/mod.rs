@@ -17,7 +17,7 @@ pub use bfd::BfdSpeaker;
 pub use echo::EchoServer;
 pub use ping::{Ping, PingReport};
 pub use tcp::{TcpOptions, TcpReport, TcpTraffic};
-pub use timeline::{ProbeReport, Timeline};
+pub use timeline::{ProbeReport, ProbeTimeline};
 pub use udp_probe::UdpProbe;
 
 use std::io;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use runtime::Clock;
 use socket2::{Domain, Protocol, Socket, Type};
 
-use super::timeline::{ProbeReport, Timeline};
+use super::timeline::{ProbeReport, ProbeTimeline};
 use super::{TrafficError, socket_error, unix_nanos};
 use crate::host::Host;
 use crate::netns::NamespaceError;
@@ -32,7 +32,7 @@ const ECHO_REQUEST_V6: [u8; 8] = [128, 0, 0, 0, 0, 0, 0, 0];
 /// A thread that sends ICMP echo requests at a fixed interval and records the replies. Stops on drop.
 #[derive(Debug)]
 pub struct Ping {
-    timeline: Arc<Timeline>,
+    timeline: Arc<ProbeTimeline>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<Result<(), NamespaceError>>>,
 }
@@ -55,7 +55,7 @@ impl Ping {
             Ok(socket)
         };
         let socket = host.run(open)?.map_err(socket_error("ping socket"))?;
-        let timeline = Arc::new(Timeline::new(MAX_PINGS));
+        let timeline = Arc::new(ProbeTimeline::new(MAX_PINGS));
         let stop = Arc::<AtomicBool>::default();
         let (table, flag) = (Arc::clone(&timeline), Arc::clone(&stop));
         let request = if target.is_ipv4() {
@@ -78,7 +78,7 @@ impl Ping {
     }
 
     /// The send and reply times of all pings so far.
-    pub fn timeline(&self) -> &Arc<Timeline> {
+    pub fn timeline(&self) -> &Arc<ProbeTimeline> {
         &self.timeline
     }
 }
@@ -93,7 +93,7 @@ impl Drop for Ping {
     }
 }
 
-fn send_echo_request(socket: &Socket, header: [u8; 8], timeline: &Timeline) {
+fn send_echo_request(socket: &Socket, header: [u8; 8], timeline: &ProbeTimeline) {
     if let Some(sequence) = timeline.record_sent(unix_nanos()) {
         // A ping that cannot be sent counts as lost.
         let _unsent = socket.send([header, sequence.to_be_bytes()].as_flattened());
@@ -101,7 +101,7 @@ fn send_echo_request(socket: &Socket, header: [u8; 8], timeline: &Timeline) {
 }
 
 /// Waits up to `time_limit` for a reply and records it. Returns false if no time is left.
-fn receive_echo_reply(socket: &Socket, time_limit: Duration, timeline: &Timeline) -> bool {
+fn receive_echo_reply(socket: &Socket, time_limit: Duration, timeline: &ProbeTimeline) -> bool {
     // The kernel counts in microseconds, and a timeout of zero would block forever.
     if time_limit < MIN_READ_TIMEOUT || socket.set_read_timeout(Some(time_limit)).is_err() {
         return false;
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn receive_does_not_block_on_a_sub_microsecond_timeout() {
         let silent = Socket::new(Domain::IPV4, Type::DGRAM, None).unwrap();
-        let table = Timeline::new(1);
+        let table = ProbeTimeline::new(1);
         assert!(!receive_echo_reply(
             &silent,
             Duration::from_nanos(900),

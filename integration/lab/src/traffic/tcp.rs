@@ -120,7 +120,7 @@ impl TcpTraffic {
     }
 
     /// Whether every connection is open or has been refused.
-    pub fn is_settled(&self) -> bool {
+    pub fn are_all_open_or_refused(&self) -> bool {
         let report = self.report();
         report.opened + report.refused >= self.target_connections
     }

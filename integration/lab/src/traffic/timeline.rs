@@ -7,7 +7,7 @@ use serde::Serialize;
 /// Send and reply times by sequence number, in Unix nanoseconds; zero means "not yet". One thread sends, one
 /// receives, and any thread may read.
 #[derive(Debug)]
-pub struct Timeline {
+pub struct ProbeTimeline {
     sent_at: Box<[AtomicU64]>,
     replied_at: Box<[AtomicU64]>,
     sent_count: AtomicU64,
@@ -29,7 +29,7 @@ pub struct ProbeReport {
     pub longest_gap_ms: f64,
 }
 
-impl Timeline {
+impl ProbeTimeline {
     /// Creates a timeline with capacity for `probes` probes.
     pub(super) fn new(probes: usize) -> Self {
         let moments = || (0..probes).map(|_| AtomicU64::new(0)).collect();
@@ -180,8 +180,8 @@ mod tests {
     const NANOS_PER_MS: u64 = 1_000_000;
 
     /// A timeline of ten probes, one per millisecond from 100 ms on, in which numbers 4, 5 and 6 have no reply.
-    fn timeline_with_outage() -> Timeline {
-        let timeline = Timeline::new(10);
+    fn timeline_with_outage() -> ProbeTimeline {
+        let timeline = ProbeTimeline::new(10);
         for sequence in 0..10 {
             let at = (100 + sequence) * NANOS_PER_MS;
             assert_eq!(timeline.record_sent(at), Some(sequence));
@@ -222,7 +222,7 @@ mod tests {
 
     #[test]
     fn out_of_order_reply_is_counted_as_reordered() {
-        let timeline = Timeline::new(3);
+        let timeline = ProbeTimeline::new(3);
         for at in 1..=3 {
             timeline.record_sent(at);
         }

@@ -14,7 +14,7 @@ use nix::sys::time::TimeSpec;
 use nix::time::{ClockId, ClockNanosleepFlags, clock_gettime, clock_nanosleep};
 
 use super::echo::STOP_POLL_INTERVAL;
-use super::timeline::Timeline;
+use super::timeline::ProbeTimeline;
 use super::{TrafficError, socket_error, stamped, timespec_to_nanos, unix_nanos};
 use crate::host::Host;
 use crate::netns::NamespaceError;
@@ -34,7 +34,7 @@ const MAX_DURATION: Duration = Duration::from_mins(15);
 #[derive(Debug)]
 pub struct UdpProbe {
     payload_id: u64,
-    timeline: Arc<Timeline>,
+    timeline: Arc<ProbeTimeline>,
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<Result<(), NamespaceError>>>,
 }
@@ -62,7 +62,7 @@ impl UdpProbe {
         let (port, sending, receiving) = host.run(open)?.map_err(socket_error("UDP socket"))?;
         let payload_id = PAYLOAD_ID_PREFIX | u64::from(port);
         let probes = MAX_DURATION.as_nanos() / interval.as_nanos().max(1);
-        let timeline = Arc::new(Timeline::new(usize::try_from(probes).unwrap_or(0)));
+        let timeline = Arc::new(ProbeTimeline::new(usize::try_from(probes).unwrap_or(0)));
         let stop = Arc::<AtomicBool>::default();
         let (table, flag) = (Arc::clone(&timeline), Arc::clone(&stop));
         let receiver = host.spawn_thread("probe-receive", move || {
@@ -86,12 +86,12 @@ impl UdpProbe {
     }
 
     /// The send and reply times so far. Remains readable after the probe stops.
-    pub fn timeline(&self) -> &Arc<Timeline> {
+    pub fn timeline(&self) -> &Arc<ProbeTimeline> {
         &self.timeline
     }
 
     /// Stops sending, waits for replies in flight and returns the timeline.
-    pub fn stop(mut self) -> Arc<Timeline> {
+    pub fn stop(mut self) -> Arc<ProbeTimeline> {
         self.join_threads();
         Arc::clone(&self.timeline)
     }
@@ -115,7 +115,7 @@ fn send_probes(
     socket: &UdpSocket,
     mark: u64,
     interval: Duration,
-    timeline: &Timeline,
+    timeline: &ProbeTimeline,
     stop: &AtomicBool,
 ) {
     sys::set_realtime_priority();
@@ -142,7 +142,7 @@ fn send_probes(
     }
 }
 
-fn receive_replies(socket: &UdpSocket, mark: u64, timeline: &Timeline, stop: &AtomicBool) {
+fn receive_replies(socket: &UdpSocket, mark: u64, timeline: &ProbeTimeline, stop: &AtomicBool) {
     sys::set_realtime_priority();
     // After the stop, keep reading until one receive times out.
     loop {

@@ -8,7 +8,7 @@ use core::fmt;
 use types::NodeId;
 
 pub use plan::FaultPlan;
-pub(crate) use scenario::{ELECTION_TIME, LEADERSHIP_TIME, trigger_deadline};
+pub(crate) use scenario::{ELECTION_TIME, LEADER_COMMIT_TIME, trigger_deadline};
 
 use crate::clock::Millis;
 

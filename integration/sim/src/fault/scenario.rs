@@ -11,7 +11,7 @@ use crate::topology::Topology;
 /// Time allowed for the other node to be elected after the leader is isolated.
 pub(crate) const ELECTION_TIME: Millis = Millis(2_500);
 /// Time allowed for a leader to commit entries that another member will lack.
-pub(crate) const LEADERSHIP_TIME: Millis = Millis(3_500);
+pub(crate) const LEADER_COMMIT_TIME: Millis = Millis(3_500);
 /// How long a fault scenario waits for the leader to reach the state that triggers the fault.
 const TRIGGER_TIMEOUT: Millis = Millis(1_200);
 /// A range of sync latencies long enough to crash a member before the sync completes.
@@ -37,7 +37,7 @@ pub(super) fn random_scenario(
                 max_sync_latency,
                 downtime,
             },
-            at + ELECTION_TIME + LEADERSHIP_TIME,
+            at + ELECTION_TIME + LEADER_COMMIT_TIME,
         )
     } else {
         let crash_after = Millis(random.between(60, 200));
@@ -60,7 +60,7 @@ pub(super) fn lost_replies_scenario(
 ) -> Option<(Fault, Millis)> {
     let drop_duration = Millis(random.between(REPLY_LOSS_MS.0, REPLY_LOSS_MS.1));
     let has_witness = topology.members().len() > 2;
-    let until = at + drop_duration + ELECTION_TIME + LEADERSHIP_TIME;
+    let until = at + drop_duration + ELECTION_TIME + LEADER_COMMIT_TIME;
     (topology.can_force_quorum() && has_witness)
         .then_some((Fault::LoseReplies { drop_duration }, until))
 }

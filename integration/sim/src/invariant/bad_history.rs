@@ -38,7 +38,7 @@ fn claim_port_block(node: NodeId, known_block_count: u16) -> ControlCommand {
     }
 }
 
-fn state_after(commands: &[ControlCommand]) -> ControlState {
+fn state_after_commands(commands: &[ControlCommand]) -> ControlState {
     let mut state = ControlState::default();
     for command in commands {
         state.apply(command);

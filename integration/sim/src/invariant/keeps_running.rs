@@ -4,9 +4,9 @@ use super::{Invariant, Observation};
 
 /// Checks that no Raft group stops on a running member.
 #[derive(Debug, Default)]
-pub(super) struct KeepsRunning;
+pub(super) struct RaftGroupsKeepRunning;
 
-impl Invariant for KeepsRunning {
+impl Invariant for RaftGroupsKeepRunning {
     fn name(&self) -> &'static str {
         "keeps_running"
     }

@@ -173,7 +173,7 @@ pub fn all_invariants(topology: Topology) -> Vec<Box<dyn Invariant>> {
         Box::<no_witness_payload::NoWitnessPayload>::default(),
         Box::<convergence::Convergence>::default(),
         Box::<rejections_are_final::RejectionsAreFinal>::default(),
-        Box::<keeps_running::KeepsRunning>::default(),
+        Box::<keeps_running::RaftGroupsKeepRunning>::default(),
         Box::<forced_quorums_recorded::ForcedQuorumsRecorded>::default(),
         Box::<log_matching::LogMatching>::default(),
         Box::<no_lost_commit::NoLostCommit>::default(),

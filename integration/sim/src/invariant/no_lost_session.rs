@@ -18,7 +18,8 @@ impl Invariant for NoLostSession {
         };
         for node in end.nodes() {
             let mut living = end.expected_sessions.iter();
-            if let Some(lacking) = living.find_map(|it| it.mismatch_at(node.id, &node.state)) {
+            if let Some(lacking) = living.find_map(|it| it.describe_mismatch(node.id, &node.state))
+            {
                 return Err(lacking);
             }
         }

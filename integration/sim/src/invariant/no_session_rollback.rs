@@ -39,7 +39,7 @@ impl NoSessionRollback {
         let changes = batch.sessions.iter();
         for change in changes.filter_map(|change| change.unpack(&mut names)) {
             let newest = known.entry(change.id()).or_insert_with(|| change.clone());
-            if newest.rank() < change.rank() {
+            if newest.epoch_and_version() < change.epoch_and_version() {
                 *newest = change;
             }
         }
@@ -57,12 +57,14 @@ impl NoSessionRollback {
         for (id, change) in known {
             let rank = match change {
                 // The session may have been deleted since; runs are short enough that its tombstone remains.
-                SessionChange::Put(_) => node.state.rank(*id),
-                SessionChange::Remove { .. } => node.state.live_rank(*id),
+                SessionChange::Put(_) => node.state.session_version(*id),
+                SessionChange::Remove { .. } => node.state.live_session_version(*id),
             };
             let is_there = match change {
-                SessionChange::Put(_) => rank >= Some(change.rank()),
-                SessionChange::Remove { .. } => rank.is_none_or(|rank| rank > change.rank()),
+                SessionChange::Put(_) => rank >= Some(change.epoch_and_version()),
+                SessionChange::Remove { .. } => {
+                    rank.is_none_or(|rank| rank > change.epoch_and_version())
+                }
             };
             if !is_there {
                 return Err(format!(

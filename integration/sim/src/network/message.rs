@@ -72,7 +72,7 @@ impl EncodedRequest {
     }
 
     /// The encoded bytes of the request, in one or more chunks.
-    pub(crate) fn chunks(&self) -> &[Bytes] {
+    pub(crate) fn encoded_chunks(&self) -> &[Bytes] {
         match self {
             Self::Call(bytes) | Self::Hello(bytes) => std::slice::from_ref(bytes),
             Self::Snapshot(chunks) => chunks,

@@ -14,7 +14,7 @@ use crate::policy::SiteState;
 impl Simulation {
     pub(super) fn inject_fault(&mut self, planned: &Fault) -> Result<(), Violation> {
         let fault = &match &self.replacement {
-            Some(exchange) => planned.map_members(|seat| exchange.current_id(seat)),
+            Some(exchange) => planned.map_members(|seat| exchange.replacement_id_of(seat)),
             None => planned.clone(),
         };
         self.trace.record(|| format!("fault: {fault}"));
@@ -115,7 +115,7 @@ impl Simulation {
             }
             SiteFault::DropAdvertisements => self.site.drops_advertisements = true,
             SiteFault::TieBreakersUnreachable(node) => {
-                self.site.without_tie_breaker.insert(node);
+                self.site.cut_off_from_tie_breakers.insert(node);
             }
             SiteFault::Repair => self.site = SiteState::default(),
         }
@@ -160,7 +160,7 @@ impl Simulation {
         let Some(process) = self.running_process(node) else {
             return;
         };
-        let control = process.inspect(|cluster| cluster.control.clone());
+        let control = process.with_cluster(|cluster| cluster.control.clone());
         process.spawn(async move {
             // The request is refused while there is a quorum; the policy or a later fault may repeat it.
             let _refused = control.force_quorum(reason, "simulation".to_owned()).await;

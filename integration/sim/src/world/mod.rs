@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use types::NodeId;
 
 use crate::clock::Millis;
-use crate::detector::{Detector, FAULT_DELAY};
+use crate::detector::{FAULT_DELAY, FailureDetectors};
 use crate::disk::Disk;
 use crate::fault::{Fault, FaultPlan};
 use crate::invariant::{self, Invariant, Observation};
@@ -94,7 +94,7 @@ pub(crate) struct Simulation {
     triggered_crashes: BTreeMap<NodeId, TriggeredCrash>,
     settings: MemberSettings,
     /// The simulated failure detector, present only in runs in which the Raft groups may become quiescent.
-    detector: Option<Detector>,
+    detector: Option<FailureDetectors>,
     operator: Operator,
     policies: QuorumLossPolicies,
     replacement: Option<MemberReplacement>,
@@ -138,7 +138,8 @@ impl Simulation {
         let origin = Random::new(seed);
         raft::test_support::set_thread_seed(Some(origin.fork(1).next_u64()));
         let mut random = origin.fork(2);
-        let detector = Detector::for_seed(seed, origin.fork(12)).filter(|_| !random_faults_only);
+        let detector =
+            FailureDetectors::for_seed(seed, origin.fork(12)).filter(|_| !random_faults_only);
         let is_quiet = detector.is_some();
         let plan = fault_plan(topology, origin.fork(3), random_faults_only, is_quiet);
         let members = topology.members().iter().map(|(id, kind)| {

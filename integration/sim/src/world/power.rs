@@ -11,7 +11,7 @@ use crate::clock::Millis;
 use crate::disk::Disk;
 use crate::fault::Fault;
 use crate::invariant::Observation;
-use crate::member::{CLUSTER_NAME, Member, StartupReplies};
+use crate::member::{CLUSTER_NAME, HelloReplySummary, Member};
 
 /// Time allowed for the members to exchange hellos before a disk is replaced.
 const HELLO_EXCHANGE_TIME: Millis = Millis(1_000);
@@ -30,7 +30,7 @@ impl Simulation {
             !self.settings.topology.can_commit_alone() || self.now >= since + HELLO_EXCHANGE_TIME;
         if is_safe && have_met {
             self.crash(node, down);
-            self.with_disk(node, Disk::replace);
+            self.with_disk(node, Disk::replace_with_empty);
             self.last_disk_replaced = Some(node);
         } else {
             self.schedule_fault(RETRY_DELAY, Fault::ReplaceDisk(node, down));
@@ -82,15 +82,21 @@ impl Simulation {
 
     /// Crashes a running member, and schedules its restart after `down`.
     pub(super) fn crash(&mut self, node: NodeId, down: Millis) {
-        self.take_down(node, down, "has crashed", Member::crash);
+        self.take_down_member(node, down, "has crashed", Member::crash);
     }
 
     /// Shuts a running member down cleanly, and schedules its restart after `down`.
     pub(super) fn stop(&mut self, node: NodeId, down: Millis) {
-        self.take_down(node, down, "was stopped", Member::stop);
+        self.take_down_member(node, down, "was stopped", Member::stop);
     }
 
-    fn take_down(&mut self, node: NodeId, down: Millis, what: &str, end: fn(&mut Member) -> usize) {
+    fn take_down_member(
+        &mut self,
+        node: NodeId,
+        down: Millis,
+        what: &str,
+        end: fn(&mut Member) -> usize,
+    ) {
         if self.settings.topology.can_commit_alone()
             && self.pending_restores.iter().any(|older| *older != node)
         {
@@ -133,7 +139,7 @@ impl Simulation {
             self.restart_at.remove(&node);
             let waits =
                 self.settings.topology.can_commit_alone() && self.pending_restores.contains(&node);
-            if waits && self.startup_replies(node).no_reply {
+            if waits && self.startup_replies(node).is_unanswered {
                 self.restart_at.insert(node, now + RETRY_DELAY);
                 continue;
             }
@@ -175,7 +181,7 @@ impl Simulation {
     }
 
     /// Collects the hello replies that the other nodes would send to a member that is about to start.
-    fn startup_replies(&self, node: NodeId) -> StartupReplies {
+    fn startup_replies(&self, node: NodeId) -> HelloReplySummary {
         let is_reachable_node = |member: &&Member| {
             let is_open = |from, to| self.network.is_link_up(from, to);
             member.kind == MemberKind::Node && is_open(node, member.id) && is_open(member.id, node)
@@ -195,9 +201,9 @@ impl Simulation {
         });
         let answers: Vec<_> = answers.collect();
         let newest = answers.iter().map(|answer| answer.life_in_force).max();
-        StartupReplies {
+        HelloReplySummary {
             committed_incarnation: newest.filter(|process| *process > 0).map(Incarnation),
-            no_reply: !answers
+            is_unanswered: !answers
                 .iter()
                 .any(|answer| answer.control_formed && answer.control_member != 0),
         }

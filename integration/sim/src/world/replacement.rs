@@ -99,7 +99,7 @@ impl MemberReplacement {
     }
 
     /// Whether the member `id` is neither removed nor being removed.
-    fn is_staying(&self, id: NodeId) -> bool {
+    fn remains_a_member(&self, id: NodeId) -> bool {
         let leaves = matches!(self.phase, ReplacementPhase::Removing(_, leaving) if leaving == id);
         !leaves && !self.is_removed(id)
     }
@@ -111,7 +111,7 @@ impl MemberReplacement {
 
     /// The ID of the member that currently replaces the initial member `planned`, or `planned` if it was never
     /// replaced.
-    pub(super) fn current_id(&self, planned: NodeId) -> NodeId {
+    pub(super) fn replacement_id_of(&self, planned: NodeId) -> NodeId {
         self.current_ids.get(&planned).copied().unwrap_or(planned)
     }
 }
@@ -137,7 +137,7 @@ impl Simulation {
         let knows_of_removal = |member: &Member| {
             let process = member.process.as_ref();
             process.is_some_and(|process| {
-                process.inspect(|cluster| cluster.control.watch_removal().get().is_some())
+                process.with_cluster(|cluster| cluster.control.watch_removal().get().is_some())
             })
         };
         let ends = |id: NodeId, until: Millis| {
@@ -179,10 +179,11 @@ impl Simulation {
             ReplacementPhase::Idle => {
                 let due = exchange.schedule.front().filter(|(at, _)| *at <= self.now);
                 if let Some((_, slot)) = due.copied()
-                    && !self.is_witness_joining(via, exchange.current_id(slot))
+                    && !self.is_witness_joining(via, exchange.replacement_id_of(slot))
                 {
                     exchange.schedule.pop_front();
-                    exchange.phase = ReplacementPhase::Removing(slot, exchange.current_id(slot));
+                    exchange.phase =
+                        ReplacementPhase::Removing(slot, exchange.replacement_id_of(slot));
                 }
             }
             ReplacementPhase::Removing(slot, id) => {
@@ -247,7 +248,7 @@ impl Simulation {
         via: NodeId,
     ) {
         let disk = Disk::new(exchange.random.fork(u64::from(id.0)));
-        let list = self.member(via).map(|member| member.stored_list.clone());
+        let list = self.member(via).map(|member| member.stored_members.clone());
         let Some(list) = list.filter(|list| list.contains(id)) else {
             return;
         };
@@ -267,7 +268,7 @@ impl Simulation {
         let Some(process) = member.and_then(|member| member.process.as_ref()) else {
             return false;
         };
-        let status = process.inspect(|cluster| cluster.control.status());
+        let status = process.with_cluster(|cluster| cluster.control.status());
         status.members.iter().any(|member| {
             let is_witness = member.kind == MemberKind::Witness && member.id != leaving;
             is_witness && member.role != MemberRole::Voter
@@ -277,14 +278,13 @@ impl Simulation {
     /// Picks a running node that is not being removed for the operator's commands, and returns its ID and control
     /// state.
     fn operator_node(&self, exchange: &MemberReplacement) -> Option<(NodeId, ControlState)> {
-        let mut nodes = self
-            .members
-            .iter()
-            .filter(|member| member.kind == MemberKind::Node && exchange.is_staying(member.id));
+        let mut nodes = self.members.iter().filter(|member| {
+            member.kind == MemberKind::Node && exchange.remains_a_member(member.id)
+        });
         nodes.find_map(|member| {
             let process = member.process.as_ref();
             let process = process.filter(|process| process.stalled_until.is_none())?;
-            let committed = process.inspect(|cluster| (*cluster.control.state()).clone());
+            let committed = process.with_cluster(|cluster| (*cluster.control.state()).clone());
             Some((member.id, committed))
         })
     }
@@ -306,7 +306,7 @@ impl Simulation {
         self.trace
             .record(|| format!("operator at node {via}: {command}"));
         if let Some(process) = self.running_process(via) {
-            let control = process.inspect(|cluster| cluster.control.clone());
+            let control = process.with_cluster(|cluster| cluster.control.clone());
             process.spawn(async move {
                 // The operator checks the result in its next step, and retries.
                 let _outcome = control.propose(ControlCommand::Members(command)).await;

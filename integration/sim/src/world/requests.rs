@@ -17,7 +17,7 @@ impl Simulation {
     /// Generates session changes and a control group request on each node whose next request is due.
     pub(super) fn make_requests(&mut self) -> Result<(), Violation> {
         let mut detector = self.detector.iter_mut();
-        if self.now >= self.faults_end_at || detector.any(|it| !it.is_busy(self.now)) {
+        if self.now >= self.faults_end_at || detector.any(|it| !it.is_workload_active(self.now)) {
             return Ok(());
         }
         let now = self.now;
@@ -37,14 +37,14 @@ impl Simulation {
                 continue;
             };
             let workload = &mut self.workload;
-            let opened = workload.opened.len();
-            process.inspect(|cluster| workload.open_sessions(node, incarnation, cluster));
-            for opened in workload.opened.iter().skip(opened) {
+            let opened = workload.opened_sessions.len();
+            process.with_cluster(|cluster| workload.open_sessions(node, incarnation, cluster));
+            for opened in workload.opened_sessions.iter().skip(opened) {
                 self.trace
                     .record(|| format!("node {node} opens session {}", opened.id));
             }
-            let changed =
-                process.inspect(|cluster| workload.change_sessions(node, incarnation, cluster));
+            let changed = process
+                .with_cluster(|cluster| workload.change_sessions(node, incarnation, cluster));
             for OpenedSession {
                 id, version, ended, ..
             } in changed
@@ -60,7 +60,7 @@ impl Simulation {
             if open.count() < MAX_PENDING_REQUESTS {
                 requests.push((
                     node,
-                    process.inspect(|cluster| workload.random_request(node, now, cluster)),
+                    process.with_cluster(|cluster| workload.random_request(node, now, cluster)),
                 ));
             }
         }

@@ -96,7 +96,7 @@ impl Simulation {
             )?;
         }
         for node in self.node_ids() {
-            self.commit_on(node)?;
+            self.commit_config_on(node)?;
         }
         self.step_until(
             "all members are healthy at the end",
@@ -180,7 +180,7 @@ impl Simulation {
     }
 
     /// Commits a configuration on `node`, which must succeed after recovery.
-    fn commit_on(&mut self, node: NodeId) -> Result<(), Violation> {
+    fn commit_config_on(&mut self, node: NodeId) -> Result<(), Violation> {
         let started = self.now;
         loop {
             let now = self.now;
@@ -189,7 +189,7 @@ impl Simulation {
                 return Err(self.violation("heals_in_time", format!("node {node} is gone")));
             };
             let workload = &mut self.workload;
-            let request = process.inspect(|cluster| workload.final_commit(node, now, cluster));
+            let request = process.with_cluster(|cluster| workload.final_commit(node, now, cluster));
             let id = request.id;
             self.last_outcome.remove(&node);
             self.submit_request(node, request)?;
@@ -221,13 +221,15 @@ impl Simulation {
             let Some(process) = &member.process else {
                 return Err(format!("member {} has no power", member.id));
             };
-            process.inspect(|cluster| {
-                if cluster.state.queued_change_count() + cluster.state.republish_backlog() > 0 {
+            process.with_cluster(|cluster| {
+                if cluster.state.queued_change_count() + cluster.state.pending_republish_count() > 0
+                {
                     return Err(format!("node {} has changes to publish", member.id));
                 }
                 let generation = cluster.control.cluster_generation();
                 if generation.is_frozen
-                    || (generation.quarantined_generations > 0 && !generation.candidates_full)
+                    || (generation.quarantined_generations > 0
+                        && !generation.is_candidate_config_list_full)
                 {
                     return Err(format!("node {} is still stepping down", member.id));
                 }
@@ -239,7 +241,9 @@ impl Simulation {
                     // Changes in flight count as missing, like those not yet published.
                     let state = cluster.state.state();
                     let mut living = living.iter();
-                    if let Some(lacking) = living.find_map(|it| it.mismatch_at(member.id, &state)) {
+                    if let Some(lacking) =
+                        living.find_map(|it| it.describe_mismatch(member.id, &state))
+                    {
                         return Err(lacking);
                     }
                     sums.push(groups.map(|group| (group.checksum, group.leader)));
@@ -257,7 +261,7 @@ impl Simulation {
     fn check_quiescent(&self) -> Result<(), String> {
         let is_awake = |member: &&Member| {
             let mut process = member.process.iter();
-            process.any(|process| !process.inspect(raft::test_support::are_groups_idle))
+            process.any(|process| !process.with_cluster(raft::test_support::are_groups_idle))
         };
         let awake = self.members.iter().find(is_awake);
         awake.map_or(Ok(()), |it| Err(format!("member {} is not", it.id)))
@@ -267,7 +271,7 @@ impl Simulation {
     pub(super) fn all_members_vote(&self) -> bool {
         let votes = |member: &Member| {
             member.process.as_ref().is_some_and(|process| {
-                process.inspect(|cluster| {
+                process.with_cluster(|cluster| {
                     let groups = [cluster.control.status(), cluster.state.status()];
                     groups
                         .iter()
@@ -317,7 +321,7 @@ impl Simulation {
 
     /// The sessions opened by a member's current process.
     fn expected_sessions(&self) -> Vec<OpenedSession> {
-        let opened = self.workload.opened.iter().copied();
+        let opened = self.workload.opened_sessions.iter().copied();
         let is_current = |opened: &OpenedSession| {
             let mut members = self.members.iter();
             members.any(|member| {
@@ -331,7 +335,7 @@ impl Simulation {
         let finals = self.members.iter().filter_map(|member| {
             let process = member.process.as_ref()?;
             Some(
-                process.inspect(|cluster| FinalMember {
+                process.with_cluster(|cluster| FinalMember {
                     id: member.id,
                     incarnation: member.incarnation_count,
                     kind: member.kind,
@@ -360,7 +364,7 @@ impl Simulation {
 
 fn last_control_log_index(member: &Member) -> Option<u64> {
     let process = member.process.as_ref()?;
-    Some(process.inspect(|cluster| cluster.control.status().last_log_index))
+    Some(process.with_cluster(|cluster| cluster.control.status().last_log_index))
 }
 
 /// Whether `member` has applied and synced the control log up to index `furthest`. An uncommitted entry with the same
@@ -368,14 +372,16 @@ fn last_control_log_index(member: &Member) -> Option<u64> {
 fn has_synced_up_to(member: &Member, furthest: Option<u64>) -> bool {
     let applied = member.process.as_ref();
     let applied =
-        applied.map(|process| process.inspect(|cluster| cluster.control.status().applied));
+        applied.map(|process| process.with_cluster(|cluster| cluster.control.status().applied));
     applied == furthest && furthest.is_none_or(|index| member.disk.is_entry_durable(index))
 }
 
 fn has_no_quarantined_configs(member: &Member) -> bool {
     let mut process = member.process.iter();
     process.all(|process| {
-        process.inspect(|cluster| cluster.control.cluster_generation().quarantined_generations == 0)
+        process.with_cluster(|cluster| {
+            cluster.control.cluster_generation().quarantined_generations == 0
+        })
     })
 }
 

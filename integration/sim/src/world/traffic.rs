@@ -75,7 +75,7 @@ impl Simulation {
         };
         process.deliver_request(request.clone(), answer, &self.outbox);
         let to = member.kind;
-        for bytes in request.chunks() {
+        for bytes in request.encoded_chunks() {
             self.observe(&Observation::MessageSent { to, bytes })?;
         }
         Ok(())
@@ -160,7 +160,7 @@ impl Simulation {
         let mut seen = Vec::new();
         for member in &self.members {
             if let Some(process) = &member.process {
-                let new = process.take_applied().into_iter();
+                let new = process.take_applied_records().into_iter();
                 seen.extend(
                     new.map(|seen| ((member.id, member.incarnation_count), member.kind, seen)),
                 );

@@ -6,7 +6,7 @@ use types::NodeId;
 use super::Simulation;
 use crate::clock::Millis;
 use crate::disk::Disk;
-use crate::fault::{ELECTION_TIME, Fault, LEADERSHIP_TIME, NetworkFault, trigger_deadline};
+use crate::fault::{ELECTION_TIME, Fault, LEADER_COMMIT_TIME, NetworkFault, trigger_deadline};
 use crate::member::{Member, Process};
 
 /// How long a crash waits for unsynced writes before it is cancelled.
@@ -61,7 +61,7 @@ impl TriggeredCrash {
     /// Whether the trigger condition has held for long enough to crash now.
     fn is_due(&mut self, disk: &Disk, now: Millis) -> bool {
         let (there, after) = match self.trigger {
-            CrashTrigger::AnyWrite => (disk.has_unsynced(), Millis(0)),
+            CrashTrigger::AnyWrite => (disk.has_unsynced_writes(), Millis(0)),
             CrashTrigger::Vote(_) => (disk.has_unsynced_vote(), Millis(0)),
             CrashTrigger::Entries(after) => (disk.has_unsynced_entry(), after),
         };
@@ -98,7 +98,7 @@ impl Simulation {
                         REPLY_DELIVERY_TIME,
                         Fault::Network(NetworkFault::Isolate(winner)),
                     );
-                    self.schedule_fault(LEADERSHIP_TIME, Fault::Network(NetworkFault::Repair));
+                    self.schedule_fault(LEADER_COMMIT_TIME, Fault::Network(NetworkFault::Repair));
                 }
                 CrashTrigger::Entries(_) => {
                     self.schedule_fault(Millis(1), Fault::Network(NetworkFault::Repair));
@@ -171,7 +171,7 @@ impl Simulation {
         self.schedule_fault(one_way_for, Fault::Network(NetworkFault::Isolate(leader)));
         self.schedule_fault(one_way_for + ELECTION_TIME, Fault::ForceQuorum(leader));
         self.schedule_fault(
-            one_way_for + LEADERSHIP_TIME,
+            one_way_for + LEADER_COMMIT_TIME,
             Fault::Network(NetworkFault::Repair),
         );
     }
@@ -179,7 +179,7 @@ impl Simulation {
     fn control_leader(&self) -> Option<NodeId> {
         self.find_member_id(|member| {
             let leader =
-                |process: &Process| process.inspect(|cluster| cluster.control.status().leader);
+                |process: &Process| process.with_cluster(|cluster| cluster.control.status().leader);
             member.process.as_ref().and_then(leader) == Some(member.id)
         })
     }

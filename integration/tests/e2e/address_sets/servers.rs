@@ -76,7 +76,7 @@ impl MockServers {
         response.clone_into(&mut self.0.lock().list_response);
     }
 
-    pub(super) fn set_ad_host_address(&self, address: Option<Ipv4Addr>) {
+    pub(super) fn set_blocked_host_address(&self, address: Option<Ipv4Addr>) {
         self.0.lock().ad_host_address = address;
     }
 

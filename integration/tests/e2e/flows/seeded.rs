@@ -11,7 +11,7 @@ use integration::{Pair, wait};
 use lab::host::{Host, NetChange};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
-use lab::topology::pair_witness::net;
+use lab::topology::pair_witness::ip_prefix;
 use serde_json::Value;
 use socket2::{Domain, Socket, Type};
 
@@ -209,7 +209,7 @@ impl Receivers {
                 let ip: IpAddr = address.parse()?;
                 host.apply(&[NetChange::Address(
                     device,
-                    net(ip, if ip.is_ipv4() { 24 } else { 64 }),
+                    ip_prefix(ip, if ip.is_ipv4() { 24 } else { 64 }),
                 )])?;
                 for local in DESTINATION_PORTS.map(|port| SocketAddr::new(ip, port)) {
                     let tcp = wait::until("the address", || {
@@ -287,8 +287,8 @@ fn observed_outcome(
     })
 }
 
-pub(super) fn trace_agrees_with_1000_real_flows(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::with_settings(sandbox, TANDEM_BINARY, "")?;
+pub(super) fn trace_command_agrees_with_1000_real_flows(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, "")?;
     let (receivers, mut random) = (Receivers::bind(&pair)?, Random(1));
     let candidate = pair.running_config(active)? + &random_policy(&mut random)?;
     let flows: Vec<_> = (20_000..21_000)
@@ -341,7 +341,7 @@ fn check_rule_hits(
     active: Side,
     expected: &BTreeMap<(String, String), u64>,
 ) -> Result<()> {
-    pair.configure(active, &["tenant unrelated"])?;
+    pair.commit_settings(active, &["tenant unrelated"])?;
     let services = pair.show_list(active, "service", "services")?;
     for service in &services {
         for rule in array_field(service, "rules") {

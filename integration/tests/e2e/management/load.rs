@@ -85,12 +85,12 @@ pub(crate) fn cpu_load_raises_an_alarm_on_both_nodes_that_clears_when_idle(
                 let _or_dropped = socket.send(&[0; 16_000]);
             }
         });
-        let raised = expect_state_after_window(&pair, active, "pending-trigger", "triggered")
+        let raised = expect_alarm_state_after_window(&pair, active, "pending-trigger", "triggered")
             .and_then(|()| acknowledge());
         is_over.store(true, Ordering::Relaxed);
         raised
     })?;
-    expect_state_after_window(&pair, active, "pending-clear", "normal")?;
+    expect_alarm_state_after_window(&pair, active, "pending-clear", "normal")?;
     wait::until_true("its history on the other node", || {
         let events = show_rows(&pair, active.other(), "events alarm", "events")?;
         let ours = events
@@ -128,7 +128,12 @@ fn pin_to_separate_cores(node: u32) -> Result<()> {
 
 /// Waits for the alarm state `next`, and checks by the node's clock that it follows `pending` when the waiting window
 /// ends: not earlier, and at most half a second later.
-fn expect_state_after_window(pair: &Pair, side: Side, pending: &str, next: &str) -> Result<()> {
+fn expect_alarm_state_after_window(
+    pair: &Pair,
+    side: Side,
+    pending: &str,
+    next: &str,
+) -> Result<()> {
     let (mut samples, mut other_at) = (Vec::<(i64, i64)>::new(), None);
     let came_by = wait::until(next, || {
         // Poll slowly, so that polling does not take CPU time from the load.

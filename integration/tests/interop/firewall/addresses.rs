@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv6Addr};
 
 use ipnet::IpNet;
-use lab::topology::pair_witness::net;
+use lab::topology::pair_witness::ip_prefix;
 
 const HOST_NUMBERS: [u8; 8] = [15, 16, 17, 31, 32, 127, 128, 129];
 /// The source ports of probes. None is also a destination port, so no probe is the reply to another.
@@ -50,7 +50,7 @@ impl Network {
     pub(super) const ALL: [Self; 4] = [Self::Lan, Self::Dmz, Self::Wan, Self::Internet];
 
     /// The connected network through which the router reaches `ip`.
-    pub(super) fn towards(ip: IpAddr) -> Self {
+    pub(super) fn of_next_hop_to(ip: IpAddr) -> Self {
         let mut all = Self::CONNECTED.into_iter();
         all.find(|it| it.subnet(ip.is_ipv6()).contains(&ip))
             .unwrap_or(Self::Wan)
@@ -80,7 +80,7 @@ impl Network {
     }
 
     pub(super) fn subnet(self, is_v6: bool) -> IpNet {
-        net(self.address(is_v6, 0), if is_v6 { 64 } else { 24 })
+        ip_prefix(self.address(is_v6, 0), if is_v6 { 64 } else { 24 })
     }
 
     pub(super) fn host_addresses(self, is_v6: bool) -> [IpAddr; HOST_NUMBERS.len()] {

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv6Addr, TcpListener, UdpSocket};
 use anyhow::{Context as _, Result};
 use lab::host::{Host, NetChange};
 use lab::link::PortConfig;
-use lab::topology::pair_witness::net;
+use lab::topology::pair_witness::ip_prefix;
 use lab::topology::{PairNetwork, Side};
 use socket2::{Domain, Socket, Type};
 
@@ -89,7 +89,7 @@ impl ProbeHosts {
     pub(super) fn send(&self, probes: &[Probe]) -> Result<()> {
         for probe in probes {
             let key = (
-                Network::towards(probe.src.ip()),
+                Network::of_next_hop_to(probe.src.ip()),
                 probe.src.is_ipv6(),
                 IPPROTO_RAW,
             );
@@ -137,7 +137,7 @@ fn configure_host(host: &Host, network: Network, is_v6: bool) -> Result<()> {
     for address in network.host_addresses(is_v6) {
         // The lab's server has one of them already.
         if !host.has_address(address)? {
-            host.apply(&[NetChange::Address(&device, net(address, length))])?;
+            host.apply(&[NetChange::Address(&device, ip_prefix(address, length))])?;
         }
     }
     if network == Network::Wan {

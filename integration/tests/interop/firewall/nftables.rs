@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail};
 use integration::reply::{array_field, string_field, u64_field};
 use lab::host::{Host, NetChange};
-use lab::topology::pair_witness::{SERVER, SERVER_V6, net};
+use lab::topology::pair_witness::{SERVER, SERVER_V6, ip_prefix};
 
 use super::addresses::Network;
 use super::rules::{Action, Condition, MatchField, MatchValue, Rule, RuleList};
@@ -35,7 +35,7 @@ impl<'a> NftablesRouter<'a> {
         host.enable_forwarding()?;
         for (is_v6, gateway) in [(false, IpAddr::from(SERVER)), (true, SERVER_V6.into())] {
             for network in Network::CONNECTED {
-                let address = net(
+                let address = ip_prefix(
                     network.address(is_v6, 1),
                     network.subnet(is_v6).prefix_len(),
                 );

@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 use types::Protocol;
-use wire::checksum::{Sum, transport};
+use wire::checksum::{Sum, transport_checksum};
 
 use super::addresses::{
     DESTINATION_PORTS, FORWARDED_PORT, Network, PORT_FORWARD_TARGET, SOURCE_PORTS, SSH_PORT,
@@ -21,7 +21,7 @@ pub(super) const ESP: u8 = 50;
 /// The bytes that precede a probe's number in its payload. A TCP probe has the number as its sequence number instead.
 pub(super) const PAYLOAD_PREFIX: &[u8] = b"probe";
 /// The destination port of marker probes, to which firewall rule 1 always allows UDP.
-const MARKER_PORT: u16 = 7;
+const ALWAYS_ALLOWED_PORT: u16 = 7;
 
 pub(super) const fn icmp_protocol(is_v6: bool) -> u8 {
     if is_v6 { 58 } else { 1 }
@@ -48,12 +48,12 @@ pub(super) struct ProbeGenerator {
 
 impl ProbeGenerator {
     /// Generates marker probes, which every rule list allows, from each connected network to each other one.
-    pub(super) fn marker_probes(&mut self) -> Vec<Probe> {
+    pub(super) fn always_allowed_probes(&mut self) -> Vec<Probe> {
         let hosts = Network::CONNECTED.map(|it| it.address(true, PORT_FORWARD_TARGET.0));
         let pairs = hosts.iter().flat_map(|src| hosts.map(|dst| (*src, dst)));
         let pairs = pairs.filter(|(src, dst)| src != dst);
         pairs
-            .map(|(src, dst)| self.marker_probe(src, dst))
+            .map(|(src, dst)| self.always_allowed_probe(src, dst))
             .collect()
     }
 
@@ -65,17 +65,17 @@ impl ProbeGenerator {
             let [lan, dmz] =
                 [Network::Lan, Network::Dmz].map(|it| it.address(is_v6, PORT_FORWARD_TARGET.0));
             for dst in all_hosts(is_v6) {
-                let src = if Network::towards(dst) == Network::Lan {
+                let src = if Network::of_next_hop_to(dst) == Network::Lan {
                     dmz
                 } else {
                     lan
                 };
-                all.push(self.marker_probe(src, dst));
+                all.push(self.always_allowed_probe(src, dst));
             }
             all.push(Probe {
                 dst: (Network::Lan.address(is_v6, 1), SSH_PORT).into(),
                 protocol: TCP,
-                ..self.marker_probe(lan, dmz)
+                ..self.always_allowed_probe(lan, dmz)
             });
         }
         all
@@ -90,7 +90,8 @@ impl ProbeGenerator {
         let mut probes = Vec::new();
         while probes.len() < count {
             let rule = random.pick(&list.rules);
-            let mut attempts = std::iter::repeat_with(|| probe_near_rule(random, &rule)).take(20);
+            let mut attempts =
+                std::iter::repeat_with(|| probe_near_rule_boundary(random, &rule)).take(20);
             if let Some(probe) = attempts.find(|it| it.is_routed() && self.reserve_flow(it)) {
                 self.count += 1;
                 probes.push(Probe {
@@ -104,12 +105,12 @@ impl ProbeGenerator {
 
     /// Generates a UDP probe that every rule list allows. Each is a new flow, so that the fast path cannot let it
     /// overtake earlier probes.
-    fn marker_probe(&mut self, src: IpAddr, dst: IpAddr) -> Probe {
+    fn always_allowed_probe(&mut self, src: IpAddr, dst: IpAddr) -> Probe {
         self.count += 1;
         Probe {
             number: self.count,
             src: (src, 2_000 + self.count).into(),
-            dst: (dst, MARKER_PORT).into(),
+            dst: (dst, ALWAYS_ALLOWED_PORT).into(),
             protocol: UDP,
         }
     }
@@ -123,7 +124,8 @@ impl ProbeGenerator {
             }
             GRE | ESP => {
                 // Source NAT lets one inner host use such a protocol with each remote host.
-                let is_remote = |it: &IpAddr| it.is_ipv4() && Network::towards(*it) == Network::Wan;
+                let is_remote =
+                    |it: &IpAddr| it.is_ipv4() && Network::of_next_hop_to(*it) == Network::Wan;
                 let remote = [src, dst].into_iter().find(is_remote);
                 let (a, b) = remote.map_or((src.min(dst), src.max(dst)), |it| (it, it));
                 *self
@@ -138,7 +140,7 @@ impl ProbeGenerator {
 }
 
 /// Generates a random probe that probably just matches or just misses `rule`.
-fn probe_near_rule(random: &mut Random, rule: &Rule) -> Probe {
+fn probe_near_rule_boundary(random: &mut Random, rule: &Rule) -> Probe {
     let is_v6 = random.one_in(2);
     let values = |leaves: &[MatchField]| -> Vec<MatchValue> {
         let conditions = rule
@@ -264,7 +266,7 @@ impl Probe {
     /// Whether the probe reaches the router, because it is addressed to the router or to another network.
     fn is_routed(&self) -> bool {
         router_addresses(self.dst.is_ipv6()).contains(&self.dst.ip())
-            || Network::towards(self.src.ip()) != Network::towards(self.dst.ip())
+            || Network::of_next_hop_to(self.src.ip()) != Network::of_next_hop_to(self.dst.ip())
     }
 
     /// Encodes the probe as an IP packet. The kernel adds the checksum of an IPv4 header.
@@ -321,7 +323,7 @@ impl Probe {
         let checksum = if self.protocol == icmp_protocol(false) {
             Some(Sum::new().add_bytes(&with(0)).checksum())
         } else {
-            transport(
+            transport_checksum(
                 self.src.ip(),
                 self.dst.ip(),
                 Protocol(self.protocol),

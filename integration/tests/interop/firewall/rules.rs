@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use lab::topology::pair_witness::net;
+use lab::topology::pair_witness::ip_prefix;
 
 use super::addresses::{DESTINATION_PORTS, Network, SOURCE_PORTS, all_hosts};
 use super::random::Random;
@@ -243,7 +243,7 @@ fn random_address_value(random: &mut Random) -> MatchValue {
             } else {
                 random.pick(&[32, 31, 28, 27, 25, 24, 8, 0])
             };
-            MatchValue::Prefix(net(one, length).trunc())
+            MatchValue::Prefix(ip_prefix(one, length).trunc())
         }
     }
 }

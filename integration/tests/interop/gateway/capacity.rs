@@ -13,7 +13,7 @@ use lab::harness::{Case, case};
 use lab::host::NetChange;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
-use lab::topology::pair_witness::{CLIENT, net};
+use lab::topology::pair_witness::{CLIENT, ip_prefix};
 use socket2::{Domain, Socket, Type};
 
 use super::wait_for_failed_check;
@@ -49,13 +49,13 @@ fn start_office_network(sandbox: &Sandbox, program: &str) -> Result<(Pair, Side)
     let network = &pair.network;
     network.enable_xdp_redirect()?;
     let clients: Vec<_> = (0..100)
-        .map(|it| NetChange::Address("lan0", net(request_endpoints(it).0, 24)))
+        .map(|it| NetChange::Address("lan0", ip_prefix(request_endpoints(it).0, 24)))
         .collect();
     network.client.apply(&clients)?;
     for (_, address) in (0..20).map(|it| request_endpoints(it * 100)) {
         network
             .server
-            .apply(&[NetChange::Address("wan0", net(address, 24))])?;
+            .apply(&[NetChange::Address("wan0", ip_prefix(address, 24))])?;
         let web = network.server.run(|| TcpListener::bind((address, 80)))??;
         thread::spawn(move || {
             web.incoming()
@@ -76,7 +76,7 @@ fn start_office_network(sandbox: &Sandbox, program: &str) -> Result<(Pair, Side)
 }
 
 /// Makes one DNS query and one TCP connection. Returns how often the query was repeated after a loss.
-fn query_and_fetch(number: u32) -> Result<u32> {
+fn make_dns_query_and_tcp_connection(number: u32) -> Result<u32> {
     let (client, server) = request_endpoints(number);
     let (resolver, mut answer) = (UdpSocket::bind((client, 0))?, [0; 4]);
     resolver.set_read_timeout(Some(Duration::from_secs(1)))?;
@@ -111,7 +111,7 @@ fn join_thread<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
 fn host_that_floods_the_session_table_does_not_starve_other_hosts(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = start_office_network(sandbox, TANDEM_BINARY)?;
     pair.wait_for_version(types::ClusterVersion::NEWEST)?;
-    pair.configure(active, &["router pair sessions max-sessions 10000"])?;
+    pair.commit_settings(active, &["router pair sessions max-sessions 10000"])?;
     let (client, is_over, started) = (
         &pair.network.client,
         AtomicBool::new(false),
@@ -133,7 +133,9 @@ fn host_that_floods_the_session_table_does_not_starve_other_hosts(sandbox: &Sand
     thread::scope(|scope| {
         let flooder = scope.spawn(|| client.run(flood));
         let result = wait_for_failed_check(&pair, "session-table").and_then(|()| {
-            client.run(|| (0..20).try_for_each(|it| query_and_fetch(it).map(drop)))?
+            client.run(|| {
+                (0..20).try_for_each(|it| make_dns_query_and_tcp_connection(it).map(drop))
+            })?
         });
         ensure!(!flooder.is_finished(), "the flood ended early: {result:?}");
         is_over.store(true, Relaxed);
@@ -163,7 +165,7 @@ fn an_office_opens_more_sessions_than_there_are_ports(sandbox: &Sandbox) -> Resu
             .take_while(|it| *it < seconds * REQUESTS_PER_SECOND)
         {
             sleep_until(Duration::from_secs(number.into()) / REQUESTS_PER_SECOND);
-            repeated.fetch_add(query_and_fetch(number)?, Relaxed);
+            repeated.fetch_add(make_dns_query_and_tcp_connection(number)?, Relaxed);
         }
         Ok(())
     };

@@ -16,7 +16,7 @@ use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(gso_frames_are_forwarded_by_the_tc_fast_path_across_a_failover),
-    case!(flows_from_xdp_pass_through_a_shaper),
+    case!(flows_received_by_xdp_pass_through_a_tc_shaper),
     case!(disabled_interface_keeps_kernel_arp_and_ipv6_turned_off),
     case!(device_settings_are_enforced_and_restored),
 ];
@@ -106,7 +106,7 @@ fn gso_frames_are_forwarded_by_the_tc_fast_path_across_a_failover(sandbox: &Sand
     transfer(&pair, active.other())
 }
 
-fn flows_from_xdp_pass_through_a_shaper(sandbox: &Sandbox) -> Result<()> {
+fn flows_received_by_xdp_pass_through_a_tc_shaper(sandbox: &Sandbox) -> Result<()> {
     const BULK_TRANSFERS: u64 = 4;
     let edit = |name: &str, text: &str| with_fast_path("xdp", name, text);
     let mut pair = Pair::prepare(
@@ -182,7 +182,7 @@ fn device_settings_are_enforced_and_restored(sandbox: &Sandbox) -> Result<()> {
     run_on_host(host, "ip link add dmz0 up type veth peer name dmz1")?;
     run_on_host(host, "ip link set dmz1 up")?;
     let original = dmz_device_settings(host)?;
-    pair.configure(
+    pair.commit_settings(
         Side::A,
         &[
             &format!("{DMZ_DEVICE_PATH} interface-name dmz0"),
@@ -216,7 +216,7 @@ fn device_settings_are_enforced_and_restored(sandbox: &Sandbox) -> Result<()> {
 
 /// Waits until the kernel's ARP and IPv6 on `device` of node b are disabled (`is_closed`) or enabled, both now and in
 /// the sysctl file for the next boot.
-fn wait_for_device_closed(pair: &Pair, device: &str, is_closed: bool) -> Result<()> {
+fn wait_for_kernel_ip_disabled(pair: &Pair, device: &str, is_closed: bool) -> Result<()> {
     let file = pair.member_dir(Member::Node(Side::B)).join("node.sysctl");
     wait::until_true(&format!("{device} closed: {is_closed}"), || {
         let host = &pair.network.node(Side::B).host;
@@ -244,7 +244,7 @@ fn disabled_interface_keeps_kernel_arp_and_ipv6_turned_off(sandbox: &Sandbox) ->
     let host = &pair.network.node(Side::B).host;
     run_on_host(host, "ip address add 198.19.7.1/24 dev own4")?;
     run_on_host(host, "ip address add 2001:db8:7::1/64 dev own6")?;
-    pair.configure(
+    pair.commit_settings(
         Side::B,
         &[
             &format!("{DEVICE_PATH_PREFIX} dmz interface-name dmz0"),
@@ -252,7 +252,7 @@ fn disabled_interface_keeps_kernel_arp_and_ipv6_turned_off(sandbox: &Sandbox) ->
             &format!("{DEVICE_PATH_PREFIX} dmz network-interface dmz address 198.51.100.1 prefix-length 24"),
         ],
     )?;
-    wait_for_device_closed(&pair, "dmz0", true)?;
+    wait_for_kernel_ip_disabled(&pair, "dmz0", true)?;
 
     let edit = |pair: &Pair, lines: &[String]| {
         let mut words = vec!["shell"];
@@ -276,20 +276,20 @@ fn disabled_interface_keeps_kernel_arp_and_ipv6_turned_off(sandbox: &Sandbox) ->
     edit(&pair, &lines)?.expect_success("is committed")?;
     // The node has run its periodic check with this configuration once the late device is closed.
     create(&pair, "late0")?;
-    wait_for_device_closed(&pair, "late0", true)?;
-    wait_for_device_closed(&pair, "dmz0", true)?;
-    wait_for_device_closed(&pair, "own4", false)?;
-    wait_for_device_closed(&pair, "own6", false)?;
+    wait_for_kernel_ip_disabled(&pair, "late0", true)?;
+    wait_for_kernel_ip_disabled(&pair, "dmz0", true)?;
+    wait_for_kernel_ip_disabled(&pair, "own4", false)?;
+    wait_for_kernel_ip_disabled(&pair, "own6", false)?;
 
     pair.terminate(Member::Node(Side::B))?;
     run_on_host(&pair.network.node(Side::B).host, "ip link delete late0")?;
     create(&pair, "late0")?;
     pair.start(Member::Node(Side::B))?;
     pair.wait_until_ready()?;
-    wait_for_device_closed(&pair, "late0", true)?;
-    wait_for_device_closed(&pair, "dmz0", true)?;
+    wait_for_kernel_ip_disabled(&pair, "late0", true)?;
+    wait_for_kernel_ip_disabled(&pair, "dmz0", true)?;
 
     let delete = format!("delete config authority {DEVICE_PATH_PREFIX} dmz");
     edit(&pair, &[delete])?.expect_success("Linux takes back dmz0 of node b")?;
-    wait_for_device_closed(&pair, "dmz0", false)
+    wait_for_kernel_ip_disabled(&pair, "dmz0", false)
 }

@@ -148,7 +148,7 @@ fn two_subnets_of_one_interface_reach_each_other(sandbox: &Sandbox) -> Result<()
             side.member_id() + 1
         ));
     }
-    pair.configure(
+    pair.commit_settings(
         active,
         &lines.iter().map(String::as_str).collect::<Vec<_>>(),
     )?;

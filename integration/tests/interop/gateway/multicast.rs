@@ -49,7 +49,7 @@ fn ipv6_group(range: u16, group: u16) -> SocketAddr {
 fn start_multicast_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
     let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     pair.wait_for_version(types::ClusterVersion::NEWEST)?;
-    pair.configure(active, MULTICAST_SETTINGS)?;
+    pair.commit_settings(active, MULTICAST_SETTINGS)?;
     Ok((pair, active))
 }
 
@@ -243,7 +243,7 @@ fn multicast_of_denied_senders_or_receivers_is_not_forwarded(sandbox: &Sandbox) 
     pair.run_cli(active, &["show", "mroute"])?
         .expect_success("ff3e::db8:0:1")?;
 
-    pair.configure(active, &["service tv access-policy lan permission deny"])?;
+    pair.commit_settings(active, &["service tv access-policy lan permission deny"])?;
     wait_for_streams_to_stop(&pair)?;
     for (reason, _, receiver) in &denied {
         ensure!(
@@ -259,7 +259,7 @@ fn igmpv2_and_mldv1_are_proxied_in_an_active_active_pair(sandbox: &Sandbox) -> R
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            groups: GroupLayout::PerInterface,
+            group_layout: GroupLayout::PerInterface,
             ..PairOptions::default()
         },
     )?;
@@ -271,7 +271,7 @@ fn igmpv2_and_mldv1_are_proxied_in_an_active_active_pair(sandbox: &Sandbox) -> R
         pair.wait_for_verdict(side, "protected")?;
     }
     pair.wait_for_version(types::ClusterVersion::NEWEST)?;
-    pair.configure(Side::A, MULTICAST_SETTINGS)?;
+    pair.commit_settings(Side::A, MULTICAST_SETTINGS)?;
     start_upstream_querier(&pair, 2)?;
     start_lan_counter(&pair)?;
     let (client, server) = (&pair.network.client, &pair.network.server);
@@ -294,7 +294,7 @@ fn igmpv2_and_mldv1_are_proxied_in_an_active_active_pair(sandbox: &Sandbox) -> R
 }
 
 fn add_denying_service(pair: &Pair, active: Side) -> Result<()> {
-    pair.configure(
+    pair.commit_settings(
         active,
         &[
             "service closed address 233.252.0.128/26",

@@ -64,7 +64,7 @@ fn add_vlan(pair: &Pair, trunk: &Trunk, vlan: u8, tenant: &str) -> Result<Host> 
             format!("router pair node {node} device-interface lan network-interface v{vlan} {it}")
         }));
     }
-    pair.configure(
+    pair.commit_settings(
         Side::A,
         &lines.iter().map(String::as_str).collect::<Vec<_>>(),
     )?;
@@ -80,7 +80,7 @@ fn add_vlan(pair: &Pair, trunk: &Trunk, vlan: u8, tenant: &str) -> Result<Host> 
 
 /// Forwards port 8080 of the WAN address to the host in VLAN 20.
 fn add_port_forward(pair: &Pair) -> Result<()> {
-    pair.configure(
+    pair.commit_settings(
         Side::A,
         &[
             "service web interface-address wan",

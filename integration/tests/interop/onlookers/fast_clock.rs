@@ -13,8 +13,8 @@ use futures::stream::BoxStream;
 use integration::api::API_PORT;
 use lab::host::Host;
 use lab::topology::pair_witness::WITNESS_ADDRESS;
-use ops::web::{CompletedCall, WebPort, WebServerHandle, WebSettings};
-use ops::{ApiError, NodeSlot, ReplyFuture};
+use ops::web::{CompletedCall, WebBackend, WebServerHandle, WebSettings};
+use ops::{ApiError, BackendSlot, ReplyFuture};
 use recovery::{Entry, HubConfig, PeerLiveness, RecoveryAttempt};
 use runtime::{Clock, Subsystem};
 use tokio::sync::Semaphore;
@@ -42,7 +42,7 @@ impl FastClockServer {
             let runtime = tokio::runtime::Builder::new_current_thread().build()?;
             let (_inside, mut subsystem) = (runtime.enter(), Subsystem::default());
             let (slot, home) = (
-                NodeSlot::empty(String::new),
+                BackendSlot::empty(String::new),
                 (Clock::start(), directory.to_owned()),
             );
             WebServerHandle::default().start(pending_steps.clone(), slot, home, &mut subsystem)?;
@@ -59,7 +59,7 @@ impl FastClockServer {
     }
 }
 
-impl WebPort for PendingClockSteps {
+impl WebBackend for PendingClockSteps {
     fn settings(&self) -> Option<WebSettings> {
         Some(WebSettings {
             listen: (WITNESS_ADDRESS, API_PORT).into(),
@@ -69,7 +69,7 @@ impl WebPort for PendingClockSteps {
             },
             peer_name: None,
             allowed_origins: Vec::new(),
-            also_listen: Vec::new(),
+            extra_listen_addresses: Vec::new(),
             requests_per_second: 1,
             prometheus_enabled: false,
         })

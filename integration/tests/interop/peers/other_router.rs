@@ -15,7 +15,7 @@ use lab::link::{LinkFault, PortConfig};
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
-use lab::topology::pair_witness::net;
+use lab::topology::pair_witness::ip_prefix;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -29,7 +29,7 @@ pub(crate) use vrrpd::Vrrpd;
 /// How long a test checks that no router takes over: twenty advertisement intervals.
 const OBSERVATION_TIME: Duration = Duration::from_secs(2);
 /// The host part of the third-party router's own addresses. Tandem's nodes have 2 and 3.
-const OTHER_ROUTER_HOST: u8 = 4;
+const OTHER_ROUTER_HOST_NUMBER: u8 = 4;
 /// The virtual router's link-local address.
 const VIRTUAL_LINK_LOCAL: &str = "fe80::5e00:20a";
 
@@ -68,7 +68,7 @@ pub(crate) fn keepalived_interoperates_by_unicast(sandbox: &Sandbox) -> Result<(
             .into_iter()
             .filter(|_| name == "site.conf")
         {
-            for peer in [lan_addresses(half), lan_addresses(OTHER_ROUTER_HOST)].concat() {
+            for peer in [lan_addresses(half), lan_addresses(OTHER_ROUTER_HOST_NUMBER)].concat() {
                 let vrrp =
                     format!("config authority router pair node {node} device-interface lan vrrp");
                 let _infallible = writeln!(text, "{vrrp} unicast-peer {peer}");
@@ -254,10 +254,10 @@ fn create_router_host(pair: &Pair, name: &str) -> Result<Host> {
     pair.network
         .switch
         .connect(&host, PortConfig::new("lan", "lan0"))?;
-    let [v4, v6] = lan_addresses(OTHER_ROUTER_HOST);
+    let [v4, v6] = lan_addresses(OTHER_ROUTER_HOST_NUMBER);
     host.apply(&[
-        NetChange::Address("lan0", net(v4, 24)),
-        NetChange::Address("lan0", net(v6, 64)),
+        NetChange::Address("lan0", ip_prefix(v4, 24)),
+        NetChange::Address("lan0", ip_prefix(v6, 64)),
     ])?;
     Ok(host)
 }

@@ -87,7 +87,7 @@ pub(super) fn bgp_between_loopbacks_follows_policy_and_can_be_cleared(
         })
     };
     logs("Got ROUTE-REFRESH")?;
-    commit_replacement(&pair, first, "64510:666", "64510:667")?;
+    commit_with_text_replaced(&pair, first, "64510:666", "64510:667")?;
     pair.wait_for_route(second, "198.19.1.1", "bgp 203.0.113.10 copy")?;
     expect_frr_undisturbed(&pair, first)?;
 
@@ -105,7 +105,7 @@ pub(super) fn bgp_between_loopbacks_follows_policy_and_can_be_cleared(
         let events = pair.show(second, "events audit")?.to_string();
         Ok(events.contains(r#"neighbor=\"198.18.0.2"#))
     })?;
-    commit_replacement(&pair, second, "|64511", "|64508")?;
+    commit_with_text_replaced(&pair, second, "|64511", "|64508")?;
     logs("Maximum number of prefixes")
 }
 
@@ -137,7 +137,7 @@ I ospf ospfv2 inbound-policy some
             && !pair.running_config(active)?.contains("s3cr3t")
     );
     let hidden = expand_config("O message-digest-key 7 secret (hidden)");
-    commit_replacement(
+    commit_with_text_replaced(
         &pair,
         active,
         hidden.trim(),
@@ -148,13 +148,13 @@ I ospf ospfv2 inbound-policy some
     pair.wait_for_route(active, "198.19.1.1", "ospf 203.0.113.10 fresh")?;
     ensure!(pair.fib_route(active, "198.19.2.1")?.is_empty());
 
-    commit_replacement(&pair, active, "198.19.1.0/24", "198.19.2.0/24")?;
+    commit_with_text_replaced(&pair, active, "198.19.1.0/24", "198.19.2.0/24")?;
     pair.wait_for_route(active, "198.19.2.1", "ospf 203.0.113.10 fresh")?;
     pair.wait_for_route(active, "198.19.1.1", "")?;
-    commit_replacement(&pair, active, "198.18.6.0/23", "198.18.8.0/23")?;
+    commit_with_text_replaced(&pair, active, "198.18.6.0/23", "198.18.8.0/23")?;
     provider.wait_for_route("198.18.8.0/24 ")?;
     provider.wait_for_last_route_event("198.18.6.0/24", "Deleted")?;
-    commit_replacement(
+    commit_with_text_replaced(
         &pair,
         active,
         "inbound-policy some",
@@ -170,7 +170,7 @@ I ospf ospfv2 inbound-policy some
 }
 
 /// Commits the running configuration with the text `old` replaced by `new`.
-fn commit_replacement(pair: &Pair, side: Side, old: &str, new: &str) -> Result<()> {
+fn commit_with_text_replaced(pair: &Pair, side: Side, old: &str, new: &str) -> Result<()> {
     let text = pair.running_config(side)?;
     ensure!(text.contains(old), "{text}");
     pair.commit(side, &text.replace(old, new))?

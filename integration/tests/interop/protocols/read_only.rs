@@ -37,7 +37,7 @@ pub(super) fn frr_restarts_with_a_read_only_data_directory(sandbox: &Sandbox) ->
         Pid::from_raw(u64_field(bgpd, "process_id").try_into()?),
         Signal::SIGKILL,
     )?;
-    let socket = proto::socket_path::fallback_path(&active.join("frr")).join("bgpd.vty");
+    let socket = proto::socket_path::fallback_socket_path(&active.join("frr")).join("bgpd.vty");
     wait::until_true("bgpd to listen in /run", || Ok(socket.exists()))?;
     pair.wait_for_convergence(first, 2)?;
 

@@ -140,7 +140,7 @@ fn check_no_withdrawals(
     prefixes: &[&str],
     takeovers: &[Takeover],
 ) -> Result<()> {
-    wait_for_converged_sweep(&pair, active)?;
+    wait_for_stale_route_removal(&pair, active)?;
     for prefix in prefixes {
         provider.wait_for_route(&format!("{prefix} "))?;
     }
@@ -160,7 +160,7 @@ fn check_no_withdrawals(
                 pair.log_tail(Member::Node(active), 40)
             )
         };
-        let sweep = wait_for_converged_sweep(&pair, active).with_context(logs)?;
+        let sweep = wait_for_stale_route_removal(&pair, active).with_context(logs)?;
         ensure!(
             u64_field(&sweep, "swept") == 0 && u64_field(&sweep, "kept") > 0,
             "{sweep} {}",
@@ -181,7 +181,7 @@ pub(super) fn check_twenty_bgp_takeovers(
         software,
         ProviderProtocols::Bgp,
     )?;
-    wait_for_converged_sweep(&pair, active)?;
+    wait_for_stale_route_removal(&pair, active)?;
     provider.wait_for_route(LAN_PREFIX)?;
     provider.wait_for_route("2001:db8:9::/48")?;
     for (round, takeover) in (0..20).zip(TAKEOVER_KINDS.into_iter().cycle()) {
@@ -195,7 +195,7 @@ pub(super) fn check_twenty_bgp_takeovers(
             pair.network.plug_in(active.other())?;
             pair.start(Member::Node(active.other()))?;
         }
-        let sweep = wait_for_converged_sweep(&pair, active)?;
+        let sweep = wait_for_stale_route_removal(&pair, active)?;
         let withdrawals =
             provider.withdrawal_count(LAN_PREFIX) + provider.withdrawal_count("2001:db8:9::/48");
         ensure!(
@@ -226,7 +226,7 @@ fn take_over(pair: &mut Pair, active: Side, takeover: Takeover) -> Result<Side> 
 
 /// Waits for up to a grace period until `side` runs FRR and has converged. Returns the record of its last sweep of
 /// stale routes.
-fn wait_for_converged_sweep(pair: &Pair, side: Side) -> Result<Value> {
+fn wait_for_stale_route_removal(pair: &Pair, side: Side) -> Result<Value> {
     wait::until_true("the routing stack", || {
         Ok(pair.show(side, "routing convergence")?.get("is_here") == Some(&Value::Bool(true)))
     })?;

@@ -34,12 +34,12 @@ pub(super) struct DeniedTraffic {
 }
 
 /// A UDP flow to the Internet that is allowed until a commit denies its address.
-pub(super) struct DeniableFlow {
+pub(super) struct FlowToBeDenied {
     address: Ipv4Addr,
     receiver: Socket,
 }
 
-impl DeniableFlow {
+impl FlowToBeDenied {
     /// Whether a datagram has arrived since the last call.
     pub(super) fn has_arrived(&self) -> bool {
         drain_socket(&self.receiver)
@@ -141,7 +141,11 @@ impl DeniedTraffic {
     }
 
     /// Starts an allowed UDP flow from the first LAN to the Internet `address`, which no other flow may use.
-    pub(super) fn open_flow(&self, topology: &Topology, address: Ipv4Addr) -> Result<DeniableFlow> {
+    pub(super) fn open_flow(
+        &self,
+        topology: &Topology,
+        address: Ipv4Addr,
+    ) -> Result<FlowToBeDenied> {
         run_on_host(
             &topology.internet,
             &format!("ip address add {address}/32 dev lo"),
@@ -154,14 +158,14 @@ impl DeniedTraffic {
             &topology.first_lan()?.static_host,
             (address, DISCARD_PORT).into(),
         )?;
-        Ok(DeniableFlow {
+        Ok(FlowToBeDenied {
             address,
             receiver: receiver.into(),
         })
     }
 
     /// Treats every later datagram of `flow` as a violation.
-    pub(super) fn forbid_flow(&mut self, flow: DeniableFlow) {
+    pub(super) fn forbid_flow(&mut self, flow: FlowToBeDenied) {
         drain_socket(&flow.receiver);
         self.detectors.push((
             format!("UDP to {}, which a commit has denied", flow.address),

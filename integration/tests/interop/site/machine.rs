@@ -118,8 +118,8 @@ impl Machine {
         self.set_dnsmasq_installed(!has(NodeFault::DnsmasqMissing))?;
         if has(NodeFault::DiskFull) {
             self.fill_disk()?;
-        } else if self.ballast_path().exists() && !has(NodeFault::BootWithReadOnlyDisk) {
-            fs::remove_file(self.ballast_path())?;
+        } else if self.filler_file_path().exists() && !has(NodeFault::BootWithReadOnlyDisk) {
+            fs::remove_file(self.filler_file_path())?;
         }
         if has(NodeFault::Killed) {
             self.process = None;
@@ -175,7 +175,7 @@ impl Machine {
         let file = File::options()
             .create(true)
             .append(true)
-            .open(self.ballast_path());
+            .open(self.filler_file_path());
         match file.and_then(|mut it| io::copy(&mut io::repeat(1).take(1 << 27), &mut it)) {
             Err(error)
                 if matches!(
@@ -350,7 +350,7 @@ impl Machine {
         Ok(&self.kernel.as_ref().context("the machine is off")?.host)
     }
 
-    fn ballast_path(&self) -> PathBuf {
+    fn filler_file_path(&self) -> PathBuf {
         self.disk.path.join("ballast")
     }
 }

@@ -55,7 +55,7 @@ impl PropertyChecker {
 
     /// Makes the clients reopen the long-lived connections that faults may have ended, once the pair is protected.
     /// Returns whether there are any.
-    pub(super) fn reopen_excused(&mut self, services: &[Service]) -> bool {
+    pub(super) fn reopen_interrupted_connections(&mut self, services: &[Service]) -> bool {
         self.restarted_nodes.clear();
         let excused = std::mem::take(&mut self.excused_connections);
         for service in services.iter().filter(|it| excused.contains(&it.name)) {
@@ -88,7 +88,7 @@ impl PropertyChecker {
         if let Some(traffic) = denied.detect_leak() {
             bail!("property 4: denied traffic arrived: {traffic}");
         }
-        self.update_required(model, services, statuses);
+        self.update_required_services(model, services, statuses);
         for service in services {
             let record = service.record.lock().clone();
             if let Some(answer) = &record.wrong_answer {
@@ -104,7 +104,7 @@ impl PropertyChecker {
         Ok(())
     }
 
-    fn update_required(
+    fn update_required_services(
         &mut self,
         model: AvailabilityModel<'_>,
         services: &[Service],

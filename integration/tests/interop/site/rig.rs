@@ -19,14 +19,14 @@ use super::model::AvailabilityModel;
 use super::timeline::log_event;
 use super::topology::{HOST_DEVICE, Topology, switch_port_name};
 
-pub(super) struct Rig {
+pub(super) struct SiteCluster {
     machines: Vec<Machine>,
     pub(super) topology: Topology,
     /// The faults in effect, oldest first.
     pub(super) faults: Vec<Fault>,
 }
 
-impl Rig {
+impl SiteCluster {
     /// Creates the cluster with the commands that `tandem setup` prints.
     pub(super) fn start(site: SiteSpec, directory: &Path) -> Result<Self> {
         let topology = Topology::build(site.layout, directory)?;
@@ -109,7 +109,7 @@ impl Rig {
     }
 
     /// Refills the disks that have a disk-full fault, and fails if a member's process has exited by itself.
-    pub(super) fn refill_and_check_members(&mut self) -> Result<()> {
+    pub(super) fn refill_disks_and_check_processes(&mut self) -> Result<()> {
         for fault in &self.faults {
             if let Fault::Node(side, NodeFault::DiskFull) = fault {
                 self.node(*side)?.fill_disk()?;

@@ -13,7 +13,7 @@ use super::denied::DeniedTraffic;
 use super::faults::{Fault, NodeFault};
 use super::layout::SiteSpec;
 use super::properties::{MAX_OUTAGE, PropertyChecker};
-use super::rig::Rig;
+use super::rig::SiteCluster;
 use super::schedule::{ACTIVE_SIDE, FaultRound};
 use super::services::Services;
 use super::status::{self, NodeStatus, StatusPoller};
@@ -29,7 +29,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(90);
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 pub(super) struct SiteRun<'a> {
-    pub(super) rig: &'a mut Rig,
+    pub(super) rig: &'a mut SiteCluster,
     pub(super) services: Services,
     status_pollers: Vec<StatusPoller>,
     denied: DeniedTraffic,
@@ -39,13 +39,13 @@ pub(super) struct SiteRun<'a> {
 
 impl<'a> SiteRun<'a> {
     /// Builds `site`, and runs `script` once the pair is protected and every service works.
-    pub(super) fn perform(
+    pub(super) fn build_and_run(
         sandbox: &Sandbox,
         site: SiteSpec,
         script: impl FnOnce(&mut SiteRun<'_>) -> Result<()>,
     ) -> Result<()> {
         log_event(format!("{site:?}"));
-        let mut rig = Rig::start(site, sandbox.directory())?;
+        let mut rig = SiteCluster::start(site, sandbox.directory())?;
         let outcome = SiteRun::start(&mut rig).and_then(|mut run| script(&mut run));
         if let Err(error) = &outcome {
             log_event(format!("FAILED with {:?}: {error:#}", rig.faults));
@@ -54,7 +54,7 @@ impl<'a> SiteRun<'a> {
         outcome
     }
 
-    fn start(rig: &'a mut Rig) -> Result<Self> {
+    fn start(rig: &'a mut SiteCluster) -> Result<Self> {
         let mut status_pollers = Vec::new();
         for side in Side::BOTH {
             status_pollers.push(StatusPoller::start(side, rig.node(side)?.api_socket()));
@@ -85,7 +85,7 @@ impl<'a> SiteRun<'a> {
     }
 
     pub(super) fn run_round(&mut self, round: &FaultRound) -> Result<()> {
-        self.commit_denial()?;
+        self.commit_policy_denying_open_flows()?;
         let is_mirrored = self.await_protected()? != ACTIVE_SIDE;
         let mut faults: Vec<_> = round
             .faults
@@ -201,7 +201,7 @@ impl<'a> SiteRun<'a> {
     }
 
     fn check_properties(&mut self) -> Result<()> {
-        self.rig.refill_and_check_members()?;
+        self.rig.refill_disks_and_check_processes()?;
         let statuses = self.statuses();
         self.properties.check(
             self.rig.model(),
@@ -220,7 +220,10 @@ impl<'a> SiteRun<'a> {
     }
 
     fn reopen_connections(&mut self) -> Result<()> {
-        if self.properties.reopen_excused(&self.services.all) {
+        if self
+            .properties
+            .reopen_interrupted_connections(&self.services.all)
+        {
             log_event("RECONNECT the long connections that the faults may have ended");
             self.await_services()?;
             self.check_for_duration(SETTLE_TIME)?;
@@ -243,7 +246,7 @@ impl<'a> SiteRun<'a> {
 
     /// Opens flows and commits a configuration that denies them: by a service and, if the layout has firewall rules, by
     /// a rule and an address set. Their later arrival fails the run.
-    pub(super) fn commit_denial(&mut self) -> Result<()> {
+    pub(super) fn commit_policy_denying_open_flows(&mut self) -> Result<()> {
         let [by_service, by_rule, by_set] =
             [210, 211, 212].map(|it| Ipv4Addr::new(198, 18, it, self.commit_count));
         let service = format!("config authority service denied-{}", self.commit_count);

@@ -24,7 +24,7 @@ const LEASE_EXPIRY_WAIT: Duration = Duration::from_secs(140);
 /// Checks that all services survive a short fixed fault schedule in CI. It is not seeded, because a seed's rounds
 /// change when faults are added.
 pub(super) fn services_survive_a_short_fixed_fault_schedule(sandbox: &Sandbox) -> Result<()> {
-    SiteRun::perform(
+    SiteRun::build_and_run(
         sandbox,
         SiteSpec::new(Layout::Extended).with_witness(),
         |run| {
@@ -47,8 +47,8 @@ pub(super) fn services_survive_a_short_fixed_fault_schedule(sandbox: &Sandbox) -
 
 /// Checks that a lone node without a quorum applies the firewall rules after a takeover, and after its own reboot.
 pub(super) fn firewall_rules_hold_without_a_quorum(sandbox: &Sandbox) -> Result<()> {
-    SiteRun::perform(sandbox, SiteSpec::new(Layout::Extended), |run| {
-        run.commit_denial()?;
+    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Extended), |run| {
+        run.commit_policy_denying_open_flows()?;
         let active = run.await_protected()?;
         let faults = [
             Fault::Node(active, NodeFault::PowerCut),
@@ -79,7 +79,7 @@ pub(super) fn firewall_rules_hold_without_a_quorum(sandbox: &Sandbox) -> Result<
 pub(super) fn site_recovers_when_the_resolver_fails_during_a_switch_outage(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    SiteRun::perform(sandbox, SiteSpec::new(Layout::Setup), |run| {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Setup), |run| {
         let outage = Fault::SwitchOff { with_ha_link: true };
         run.await_protected()?;
         run.inject(outage)?;
@@ -121,7 +121,7 @@ pub(super) fn missing_dnsmasq_causes_a_failover(sandbox: &Sandbox) -> Result<()>
 pub(super) fn a_dead_wan_port_on_the_standby_prevents_a_switchover(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    SiteRun::perform(sandbox, SiteSpec::new(Layout::Setup), |run| {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Setup), |run| {
         expect_same_active_node(run, |run, active| {
             let fault = Fault::Node(active.other(), DEAD_WAN_PORT);
             run.inject(fault)?;
@@ -140,7 +140,7 @@ pub(super) fn a_dead_wan_port_on_the_standby_prevents_a_switchover(
 pub(super) fn services_work_through_the_peer_when_each_node_loses_a_different_link(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    SiteRun::perform(sandbox, SiteSpec::new(Layout::Setup), |run| {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Setup), |run| {
         expect_same_active_node(run, |run, active| {
             let faults =
                 [(active.other(), WAN_DEVICE), (active, LAN_DEVICE)].map(|(node, device)| {
@@ -176,7 +176,7 @@ pub(super) fn saturated_cpus_cause_no_failover(sandbox: &Sandbox) -> Result<()> 
         steady_state_duration()?,
         std::thread::available_parallelism()?.get(),
     );
-    SiteRun::perform(sandbox, SiteSpec::new(Layout::Extended), |run| {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Extended), |run| {
         expect_same_active_node(run, |run, _| {
             log_event(format!("LOAD of two busy threads on each of {cpus} CPUs"));
             let (start, has_ended) = (wait::monotonic_now(), AtomicBool::new(false));
@@ -201,11 +201,11 @@ pub(super) fn wan_dhcp_lease_survives_a_clock_step(sandbox: &Sandbox) -> Result<
         uses_faketime: true,
         ..SiteSpec::new(Layout::Setup)
     };
-    check_failover_after_lease(sandbox, site, NodeFault::ClockStep { hours: -1 })
+    check_failover_after_lease_time(sandbox, site, NodeFault::ClockStep { hours: -1 })
 }
 
 pub(super) fn wan_dhcp_lease_survives_an_ha_link_cut(sandbox: &Sandbox) -> Result<()> {
-    check_failover_after_lease(
+    check_failover_after_lease_time(
         sandbox,
         SiteSpec::new(Layout::Extended),
         NodeFault::Link(HA_DEVICE, LinkFault::Unplugged),
@@ -216,7 +216,7 @@ pub(super) fn wan_dhcp_lease_survives_an_ha_link_cut(sandbox: &Sandbox) -> Resul
 pub(super) fn expired_wan_lease_moves_traffic_to_the_second_uplink(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    SiteRun::perform(sandbox, SiteSpec::new(Layout::Extended), |run| {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Extended), |run| {
         let fault = Fault::Provider(WAN_DEVICE, ProviderFault::LeaseExpires);
         run.inject(fault)?;
         run.check_for_duration(LEASE_EXPIRY_WAIT)?;
@@ -228,7 +228,7 @@ pub(super) fn expired_wan_lease_moves_traffic_to_the_second_uplink(
 pub(super) fn services_recover_when_the_provider_renumbers_during_a_failover(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    SiteRun::perform(sandbox, SiteSpec::new(Layout::Setup), |run| {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Setup), |run| {
         let active = run.await_protected()?;
         run.inject(Fault::Provider(WAN_DEVICE, ProviderFault::Renumbers))?;
         run.inject(Fault::Node(active, NodeFault::PowerCut))?;
@@ -237,7 +237,7 @@ pub(super) fn services_recover_when_the_provider_renumbers_during_a_failover(
 }
 
 pub(super) fn a_node_with_damaged_data_can_take_over_again(sandbox: &Sandbox) -> Result<()> {
-    SiteRun::perform(sandbox, SiteSpec::new(Layout::Extended), |run| {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Extended), |run| {
         DATA_LOSS_FAULTS.into_iter().try_for_each(|fault| {
             run.run_round(&FaultRound {
                 faults: vec![Fault::Node(ACTIVE_SIDE, fault)],
@@ -248,8 +248,12 @@ pub(super) fn a_node_with_damaged_data_can_take_over_again(sandbox: &Sandbox) ->
     })
 }
 
-fn check_failover_after_lease(sandbox: &Sandbox, site: SiteSpec, fault: NodeFault) -> Result<()> {
-    SiteRun::perform(sandbox, site, |run| {
+fn check_failover_after_lease_time(
+    sandbox: &Sandbox,
+    site: SiteSpec,
+    fault: NodeFault,
+) -> Result<()> {
+    SiteRun::build_and_run(sandbox, site, |run| {
         let active = run.await_protected()?;
         run.inject(Fault::Node(active, fault))?;
         run.check_for_duration(LEASE_EXPIRY_WAIT)?;
@@ -261,7 +265,7 @@ fn check_failover_after_lease(sandbox: &Sandbox, site: SiteSpec, fault: NodeFaul
 /// Injects each fault on the active node in turn, and checks that it causes a failover. Prints the outage of a dead WAN
 /// port.
 fn expect_failover_for_each(sandbox: &Sandbox, site: SiteSpec, faults: &[NodeFault]) -> Result<()> {
-    SiteRun::perform(sandbox, site, |run| {
+    SiteRun::build_and_run(sandbox, site, |run| {
         for fault in faults {
             let active = run.await_protected()?;
             let fault = Fault::Node(active, *fault);
@@ -296,7 +300,7 @@ fn expect_failover_for_each(sandbox: &Sandbox, site: SiteSpec, faults: &[NodeFau
 
 fn expect_no_failover_for(sandbox: &Sandbox, fault: Fault) -> Result<()> {
     let span = steady_state_duration()?;
-    SiteRun::perform(sandbox, SiteSpec::new(Layout::Extended), |run| {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Extended), |run| {
         expect_same_active_node(run, |run, _| {
             run.inject(fault)?;
             run.check_for_duration(span)?;

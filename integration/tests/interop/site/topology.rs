@@ -144,7 +144,7 @@ impl LanHosts {
         let bridge = trunk
             .zip(lan.vlan)
             .map_or(LAN_DEVICE.to_owned(), |(trunk, vlan)| {
-                trunk.access_bridge(vlan)
+                trunk.access_bridge_name(vlan)
             });
         let host = |kind| new_host(switch, &format!("{kind}{}", lan.vlan.unwrap_or(0)), &bridge);
         let static_host = host("desk")?;
@@ -300,7 +300,7 @@ fn build_trunks(switch: &Switch, vlans: &[u16]) -> Result<Vec<Trunk>> {
         for vlan in vlans {
             ip_link(format!(
                 "set join-{node}{vlan} master {} up",
-                trunk.access_bridge(*vlan)
+                trunk.access_bridge_name(*vlan)
             ))?;
         }
         trunks.push(trunk);

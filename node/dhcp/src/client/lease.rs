@@ -94,7 +94,7 @@ impl Lease {
     }
 
     /// Converts the lease to another clock: shifts all its timers so that it ends at `expires_ms`.
-    pub(crate) fn ending_at(&self, expires_ms: u64) -> Self {
+    pub(crate) fn shifted_to_end_at(&self, expires_ms: u64) -> Self {
         let expires_ms = if self.is_withdrawn() {
             0
         } else {
@@ -132,7 +132,7 @@ impl Lease {
     }
 
     /// The lease's address, gateway and resolvers, for the running configuration. A renewal does not change them.
-    pub(crate) fn settings(&self) -> LeasedAddress {
+    pub(crate) fn to_leased_address(&self) -> LeasedAddress {
         LeasedAddress {
             address: self.address,
             gateway: self.gateway,

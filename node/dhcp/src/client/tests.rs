@@ -103,7 +103,11 @@ fn unusable_offers_are_refused_with_a_reason() {
             ReplyOutcome::Ignored
         );
         assert!(
-            client.refusal.unwrap().to_string().contains(reason),
+            client
+                .last_offer_error
+                .unwrap()
+                .to_string()
+                .contains(reason),
             "{reason}"
         );
     }
@@ -121,9 +125,9 @@ fn new_active_node_keeps_an_expired_address_while_requesting_it_again() {
         after(EXPIRED_LEASE_HOLD_MS / 2).option_address(option::REQUESTED_ADDRESS),
         Some(LEASED_ADDRESS)
     );
-    assert!(client.may_use(&lease, START_MS + EXPIRED_LEASE_HOLD_MS - 1));
-    assert!(!client.may_use(&lease, START_MS + EXPIRED_LEASE_HOLD_MS));
-    assert!(!client.may_use(&lease.withdrawn(), START_MS));
+    assert!(client.may_use_lease(&lease, START_MS + EXPIRED_LEASE_HOLD_MS - 1));
+    assert!(!client.may_use_lease(&lease, START_MS + EXPIRED_LEASE_HOLD_MS));
+    assert!(!client.may_use_lease(&lease.withdrawn(), START_MS));
 }
 
 #[test]

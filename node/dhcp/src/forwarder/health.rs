@@ -7,7 +7,7 @@ use types::Instant;
 /// Earlier failures of dnsmasq are forgotten once it has answered health checks for this long.
 const STABLE_PERIOD: Duration = Duration::from_secs(10);
 /// The minimum time for which dnsmasq must answer health checks to clear the fault of a crash loop.
-const MIN_PROBATION: Duration = Duration::from_secs(2);
+const MIN_HEALTHY_TIME: Duration = Duration::from_secs(2);
 /// Consecutive failures of dnsmasq become a fault when their weights add up to this value.
 const FAULT_THRESHOLD: u8 = 3;
 
@@ -51,7 +51,7 @@ impl DnsmasqHealth {
         let answers = self.answer_times.take();
         if self.failure_weight > 0 {
             let uptime = answers.map_or(Duration::ZERO, |(first, last)| last - first);
-            self.probation = self.probation.max(uptime * 2 + MIN_PROBATION);
+            self.probation = self.probation.max(uptime * 2 + MIN_HEALTHY_TIME);
         }
         if failure == Failure::NotInstalled {
             self.probation = Duration::ZERO;

@@ -17,7 +17,7 @@ use types::MacAddr;
 
 use crate::network::{DnsNetwork, DnsPort};
 use crate::plan::Plan;
-use crate::resolvers::{DNS_PORT, DnsTraffic, ROOT_QUESTION, build_query};
+use crate::resolvers::{DNS_PORT, DnsTrafficObserver, ROOT_QUESTION, build_query};
 
 /// The directory from which dnsmasq reads the names of DHCP clients.
 pub(super) const HOSTS_DIRECTORY: &str = "/run/hosts";
@@ -27,10 +27,10 @@ const VETH_MTU: u32 = 1_280;
 /// The DNS question of a health check: `version.bind CH TXT`, which dnsmasq answers without an upstream resolver.
 const HEALTH_QUESTION: &[u8] = b"\x07version\x04bind\0\0\x10\0\x03";
 /// The number of resolver checks for which a probe's socket stays open, so that a late answer causes no ICMP error.
-const PROBE_SOCKET_ROUNDS: usize = 3;
+const PROBE_SOCKET_LIFETIME_CHECKS: usize = 3;
 
 /// The source address of the forwarder's queries to `resolver`. The data plane applies source NAT to it.
-pub fn query_source(resolver: IpAddr) -> IpAddr {
+pub fn query_source_address(resolver: IpAddr) -> IpAddr {
     match resolver {
         IpAddr::V4(_) => Ipv4Addr::new(198, 19, 239, 253).into(),
         IpAddr::V6(_) => Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0xfffe, 0, 0, 0, 0x53).into(),
@@ -40,7 +40,7 @@ pub fn query_source(resolver: IpAddr) -> IpAddr {
 pub(super) struct DnsmasqLink<P> {
     pub(super) namespace: Namespace,
     pub(super) addresses: BTreeSet<IpAddr>,
-    pub(super) traffic: DnsTraffic,
+    pub(super) traffic: DnsTrafficObserver,
     port: P,
     netlink: rtnetlink::Handle,
     _connection: JoinSet<()>,
@@ -87,7 +87,7 @@ impl<P: DnsPort> DnsmasqLink<P> {
         let mut link = Self {
             namespace,
             addresses: BTreeSet::new(),
-            traffic: DnsTraffic::default(),
+            traffic: DnsTrafficObserver::default(),
             port,
             netlink,
             _connection: connection,
@@ -140,7 +140,7 @@ impl<P: DnsPort> DnsmasqLink<P> {
     }
 
     /// Forwards packets between the data plane and dnsmasq until dnsmasq answers a health check. Cancel safe.
-    pub(super) async fn forward_until_answer(&mut self) -> io::Result<()> {
+    pub(super) async fn forward_until_health_answer(&mut self) -> io::Result<()> {
         let mut id = [0; 2];
         tokio::select! {
             error = self.port.forward(&mut self.traffic) => Err(error),
@@ -154,7 +154,7 @@ impl<P: DnsPort> DnsmasqLink<P> {
         for resolver in resolvers {
             // Each probe has a new port, because a translated session may have the last one.
             let send = async {
-                let socket = bind_in_namespace(namespace, query_source(resolver)).await?;
+                let socket = bind_in_namespace(namespace, query_source_address(resolver)).await?;
                 let query = build_query(ROOT_QUESTION);
                 socket.send_to(&query, (resolver, DNS_PORT)).await?;
                 io::Result::Ok(socket)
@@ -165,7 +165,7 @@ impl<P: DnsPort> DnsmasqLink<P> {
             }
         }
         self.probe_sockets.push_front(sockets);
-        self.probe_sockets.truncate(PROBE_SOCKET_ROUNDS);
+        self.probe_sockets.truncate(PROBE_SOCKET_LIFETIME_CHECKS);
     }
 }
 

@@ -25,7 +25,7 @@ fn sample_server() -> DhcpServer {
         lease_seconds: 3_600,
         name: Some("boot".into()),
         options: DhcpOptions {
-            servers: [
+            address_lists: [
                 (3, vec![subnet_ip(1), subnet_ip(2)]),
                 (6, vec![]),
                 (42, vec![subnet_ip(4)]),

@@ -30,7 +30,7 @@ impl ServerFixture {
             assignments: BTreeMap::new(),
         };
         let mut table = LeaseTable::new(PersistentLeases::default(), 0);
-        table.set_share(share);
+        table.set_pool_share(share);
         Self(server, table, Offers::new(), BTreeMap::new())
     }
 
@@ -39,7 +39,7 @@ impl ServerFixture {
             ciaddr: subnet_ip(last),
             ..Message::new(kind, 1, MacAddr([host; 6]))
         };
-        let mut probes = Probes::default();
+        let mut probes = ArpProbes::default();
         loop {
             let request = ClientRequest::new(&self.0, &message, &self.1, &probes, Now::at(NOW_MS));
             let decision = request.unwrap().decide(&mut self.1, &mut self.2);
@@ -84,7 +84,7 @@ fn address_found_in_use_by_arp_is_leased_only_to_the_host_that_uses_it() {
         Decision::Ack(subnet_ip(10))
     );
     // An outdated file does not prove that the lease still exists.
-    it.1.mark_outdated(Now::at(NOW_MS), 60_000);
+    it.1.mark_file_outdated(Now::at(NOW_MS), 60_000);
     assert_eq!(it.send(MessageType::REQUEST, 2, 10), Decision::Nak);
 }
 
@@ -93,9 +93,9 @@ fn node_without_peer_or_lease_file_renews_an_address_confirmed_by_arp() {
     let mut it = ServerFixture::new(PoolShare::Odd);
     it.3.insert(subnet_ip(10), 2);
     assert_eq!(it.send(MessageType::REQUEST, 2, 10), Decision::Ignore);
-    it.1.mark_incomplete(Now::at(NOW_MS), 60_000);
+    it.1.mark_file_lost(Now::at(NOW_MS), 60_000);
     assert_eq!(it.send(MessageType::DISCOVER, 4, 0), Decision::Ignore);
-    it.1.mark_incomplete(Now::at(NOW_MS - 5_000), 60_000);
+    it.1.mark_file_lost(Now::at(NOW_MS - 5_000), 60_000);
     assert_eq!(
         it.send(MessageType::DISCOVER, 4, 0),
         Decision::Offer(subnet_ip(11))

@@ -32,22 +32,26 @@ impl Clients {
         for (&interface, id) in &plan.clients {
             if let Some(mac) = context.serving_mac(interface) {
                 let running = before.remove(&interface).filter(|it| it.mac == mac);
-                let mut client = running.unwrap_or_else(|| Client::new(mac, id.clone(), now.ms));
+                let mut client =
+                    running.unwrap_or_else(|| Client::new(mac, id.clone(), now.monotonic_ms));
                 maintain_lease(context, &mut client, interface, &subnets);
                 self.0.insert(interface, client);
             }
-            let last = context.store.table.client_lease_unix(interface, now);
+            let last = context
+                .store
+                .table
+                .client_lease_in_unix_time(interface, now);
             let last = last.filter(|it| it.check_overlap(&subnets).is_ok());
             let servers = last.iter().flat_map(|it| &it.resolvers);
             resolvers.extend(servers.copied().map(IpAddr::V4));
             let lease = last.filter(|it| !it.is_withdrawn());
             subnets.extend(lease.as_ref().map(|it| it.address));
-            leases.extend(lease.as_ref().map(|it| (interface, it.settings())));
+            leases.extend(lease.as_ref().map(|it| (interface, it.to_leased_address())));
             let client = self.0.get(&interface);
             let status = ClientStatus {
                 state: client.map(Client::state_name),
                 lease,
-                refusal: client.and_then(|it| Some(it.refusal?.to_string())),
+                refusal: client.and_then(|it| Some(it.last_offer_error?.to_string())),
             };
             context.status.clients.insert(interface, status);
         }
@@ -68,21 +72,22 @@ impl Clients {
         let Some(client) = self.0.get_mut(&interface) else {
             return context.counters(interface).ignored += 1;
         };
-        client.last_result = match client.receive(&reply.message, reply.src_mac, &subnets) {
-            ReplyOutcome::Ignored => return context.counters(interface).ignored += 1,
-            ReplyOutcome::OfferAccepted => return,
-            ReplyOutcome::Leased(lease) => Some(lease),
-            ReplyOutcome::Revoked => {
-                let lease = context.store.table.client_lease(interface);
-                lease.map(Lease::withdrawn)
-            }
-        };
-        if let Some(answer) = &client.last_result {
+        client.last_granted_or_refused =
+            match client.receive(&reply.message, reply.src_mac, &subnets) {
+                ReplyOutcome::Ignored => return context.counters(interface).ignored += 1,
+                ReplyOutcome::OfferAccepted => return,
+                ReplyOutcome::Leased(lease) => Some(lease),
+                ReplyOutcome::Revoked => {
+                    let lease = context.store.table.client_lease(interface);
+                    lease.map(Lease::withdrawn)
+                }
+            };
+        if let Some(answer) = &client.last_granted_or_refused {
             let now = context.now();
             context.store.table.set_client_lease(interface, answer, now);
         }
         // The lease is used even if it cannot be saved, which raises an alarm.
-        context.store.commit(None);
+        context.store.replicate_to_peer(None);
     }
 }
 
@@ -94,11 +99,11 @@ fn maintain_lease(
     subnets: &[Ipv4Net],
 ) {
     let (now, table) = (context.now(), &mut context.store.table);
-    let has_expired = |it: &mut Lease| !it.is_withdrawn() && it.expires_ms <= now.ms;
-    client.last_result.take_if(has_expired);
+    let has_expired = |it: &mut Lease| !it.is_withdrawn() && it.expires_ms <= now.monotonic_ms;
+    client.last_granted_or_refused.take_if(has_expired);
     // A returning peer's old record has a higher version if its clock was ahead.
     let stored_end = table.client_lease(interface).map(|it| it.expires_ms);
-    if let Some(answer) = &client.last_result
+    if let Some(answer) = &client.last_granted_or_refused
         && stored_end != Some(answer.expires_ms)
     {
         table.set_client_lease(interface, answer, now);
@@ -106,12 +111,12 @@ fn maintain_lease(
     let last = table.client_lease(interface);
     if let Some(lease) = &last
         && !lease.is_withdrawn()
-        && !client.may_use(lease, now.ms)
+        && !client.may_use_lease(lease, now.monotonic_ms)
     {
         table.withdraw_client_lease(interface);
     }
     let last = last.filter(|it| it.check_overlap(subnets).is_ok());
-    if let Some(request) = client.poll(last.as_ref(), now.ms, rand::random()) {
+    if let Some(request) = client.poll(last.as_ref(), now.monotonic_ms, rand::random()) {
         context.send(interface, &request);
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use runtime::Clock;
 use types::{DropReason, Giid, MacAddr};
 
-use super::Deferred;
+use super::DeferredMessage;
 use crate::datagram::OutgoingMessage;
 use crate::network::Network;
 use crate::plan::Plan;
@@ -17,7 +17,7 @@ pub(super) struct Context<N> {
     pub(super) network: N,
     pub(super) plan: Arc<Plan>,
     pub(super) clock: Clock,
-    pub(super) store: LeaseStore<Deferred>,
+    pub(super) store: LeaseStore<DeferredMessage>,
     pub(super) status: Status,
 }
 

@@ -42,7 +42,7 @@ impl Grant {
 
     /// Extends the lease to `lease_ms` from `now`, and raises its version, `expires_ms`, by at least `step`.
     pub(super) fn extend(&mut self, now: Now, lease_ms: u64, step: u64) {
-        self.timer.ends_ms = self.ends_ms().max(now.ms + lease_ms);
+        self.timer.ends_ms = self.ends_ms().max(now.monotonic_ms + lease_ms);
         self.expires_ms = (now.unix_ms + lease_ms).max(self.expires_ms + step);
     }
 }
@@ -70,7 +70,7 @@ impl Binding {
     /// The end of the last lease in Unix time.
     pub(crate) fn ends_unix_ms(&self, now: Now) -> u64 {
         let last = self.grants.iter().max_by_key(|it| it.ends_ms());
-        last.map_or(0, |it| now.display_ms(it.ends_ms(), it.expires_ms))
+        last.map_or(0, |it| now.unix_ms_for_display(it.ends_ms(), it.expires_ms))
     }
 
     pub(super) fn timers(&mut self) -> impl Iterator<Item = ExpiryAndTimer<'_>> {
@@ -91,7 +91,7 @@ impl Binding {
 
     /// Makes a current lease win the merge with `other`, an older copy of the binding that this node lost with its
     /// lease file, by raising its versions. `own` is the index of this node's grant.
-    pub(super) fn supersede(&mut self, other: &Self, own: usize, now_ms: u64) {
+    pub(super) fn take_precedence_over(&mut self, other: &Self, own: usize, now_ms: u64) {
         let Some((ours, theirs)) = self.grants.get_mut(own).zip(other.grants.get(own)) else {
             return;
         };
@@ -106,7 +106,7 @@ impl Binding {
         }
     }
 
-    /// Merges `other`, a copy of this binding, commutatively and idempotently. `is_measured` is false if the timers of
+    /// Merges `other`, a copy of this binding, commutatively and idempotently. `is_present` is false if the timers of
     /// `other` are estimates, which may be early.
     pub(super) fn merge(&mut self, other: &Self, is_measured: bool) {
         let mut grants = self.grants;

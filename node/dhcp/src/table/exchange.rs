@@ -94,24 +94,31 @@ impl LeaseTable {
         }
         let mut timed = update.clone();
         update.remaining_times.restore_timers(timed.timers(), now);
-        self.merge_bindings(timed.bindings, update.remaining_times.is_measured(), now.ms);
+        self.merge_bindings(
+            timed.bindings,
+            update.remaining_times.is_present(),
+            now.monotonic_ms,
+        );
         self.merge_client_leases(timed.client_leases);
         if update.completes_sync_for == Some(self.incarnation) {
-            self.record_progress(true, now.ms);
-            self.update_retirements(now.ms);
+            self.record_recovery_batch(true, now.monotonic_ms);
+            self.retire_expired_peer_bindings(now.monotonic_ms);
         } else if update.bindings.len() == MAX_UPDATE_BINDINGS {
-            self.record_progress(false, now.ms);
+            self.record_recovery_batch(false, now.monotonic_ms);
         }
         let mut bindings = Vec::new();
         for (address, host) in &update.claims {
-            if self.availability(*address, &host.id, now.ms) == Availability::Free {
+            if self.availability(*address, &host.id, now.monotonic_ms) == Availability::Free {
                 self.grant(*address, host, now, 0);
             }
             bindings.extend(self.export_binding(*address));
         }
         Some(Acknowledgement {
             incarnation: self.incarnation,
-            remaining_times: RemainingTimes::from_timers(binding_timers(&mut bindings), now.ms),
+            remaining_times: RemainingTimes::from_timers(
+                binding_timers(&mut bindings),
+                now.monotonic_ms,
+            ),
             bindings,
         })
     }
@@ -133,7 +140,7 @@ impl LeaseTable {
         }
         let times = answer.remaining_times;
         times.restore_timers(binding_timers(&mut answer.bindings), now);
-        self.merge_bindings(answer.bindings, times.is_measured(), now.ms);
+        self.merge_bindings(answer.bindings, times.is_present(), now.monotonic_ms);
         let is_complete = update.completes_sync_for == Some(answer.incarnation);
         self.is_synchronized |= is_complete;
         is_complete
@@ -155,8 +162,8 @@ impl LeaseTable {
             let is_known = self.get(address) == Some(&theirs);
             let entry = self.durable.bindings.entry(address);
             let ours = entry.or_insert_with(|| theirs.clone());
-            if !self.recovery.unconfirmed.contains(&address) {
-                ours.supersede(&theirs, own, now_ms);
+            if !self.recovery.unconfirmed_addresses.contains(&address) {
+                ours.take_precedence_over(&theirs, own, now_ms);
             }
             ours.merge(&theirs, is_measured);
             if *ours != theirs {
@@ -170,7 +177,7 @@ impl LeaseTable {
     /// Marks expired bindings of the peer's addresses as retired, so that the peer may reassign them. Gives a new
     /// generation to live bindings of local addresses that the peer retired before it saw a renewal. An isolated node
     /// retires nothing, so it can renew every known lease.
-    fn update_retirements(&mut self, now_ms: u64) {
+    fn retire_expired_peer_bindings(&mut self, now_ms: u64) {
         for (address, binding) in &mut self.durable.bindings {
             let is_owner = self.durable.share.owns(*address);
             match (is_owner, binding.is_retired, binding.is_live(now_ms)) {

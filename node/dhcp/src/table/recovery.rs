@@ -15,31 +15,31 @@ pub(super) struct RecoveryState {
     /// The monotonic time until which hosts may hold leases that neither node has recorded.
     adopts_until_ms: u64,
     /// The addresses whose bindings come from an outdated lease file, and may since have gone to other hosts.
-    pub(super) unconfirmed: BTreeSet<Ipv4Addr>,
+    pub(super) unconfirmed_addresses: BTreeSet<Ipv4Addr>,
 }
 
 impl LeaseTable {
     /// Records that the router is new or restored, so that hosts may hold unknown leases for up to `lease_ms`.
-    pub(crate) fn mark_new(&mut self, now: Now, lease_ms: u64) {
-        self.recovery.adopts_until_ms = now.ms + lease_ms;
+    pub(crate) fn mark_router_new(&mut self, now: Now, lease_ms: u64) {
+        self.recovery.adopts_until_ms = now.monotonic_ms + lease_ms;
     }
 
     /// Records that the lease file may lack the latest changes. `lease_ms` is the longest lease time.
-    pub(crate) fn mark_outdated(&mut self, now: Now, lease_ms: u64) {
+    pub(crate) fn mark_file_outdated(&mut self, now: Now, lease_ms: u64) {
         self.recovery = RecoveryState {
-            awaits_peer_until_ms: now.ms + PEER_WAIT_MS,
-            adopts_until_ms: now.ms + lease_ms,
-            unconfirmed: self.durable.bindings.keys().copied().collect(),
+            awaits_peer_until_ms: now.monotonic_ms + PEER_WAIT_MS,
+            adopts_until_ms: now.monotonic_ms + lease_ms,
+            unconfirmed_addresses: self.durable.bindings.keys().copied().collect(),
         };
         self.durable.unreplicated.clear();
         self.is_saved = false;
     }
 
     /// Records that the lease file was lost, so that unknown leases may be valid for `lease_ms`.
-    pub(crate) fn mark_incomplete(&mut self, now: Now, lease_ms: u64) {
-        self.mark_outdated(now, lease_ms);
+    pub(crate) fn mark_file_lost(&mut self, now: Now, lease_ms: u64) {
+        self.mark_file_outdated(now, lease_ms);
         self.durable.incomplete_until_ms = now.unix_ms + lease_ms;
-        self.durable.incomplete_timer.ends_ms = now.ms + lease_ms;
+        self.durable.incomplete_timer.ends_ms = now.monotonic_ms + lease_ms;
     }
 
     /// Whether leases from a lost file may be valid, and the peer has not sent its table.
@@ -48,21 +48,22 @@ impl LeaseTable {
     }
 
     /// Whether new assignments wait for the peer's table.
-    pub(crate) fn awaits_peer(&self, now_ms: u64) -> bool {
+    pub(crate) fn awaits_peer_table(&self, now_ms: u64) -> bool {
         self.durable.share != PoolShare::All && now_ms < self.recovery.awaits_peer_until_ms
     }
 
     /// Whether this node may lease an address that the peer owns to a host that already uses it.
-    pub(crate) fn may_adopt_addresses(&self, now_ms: u64) -> bool {
+    pub(crate) fn may_lease_peer_addresses_in_use(&self, now_ms: u64) -> bool {
         (now_ms < self.recovery.adopts_until_ms || self.is_incomplete(now_ms))
             && !self.is_synchronized
-            && !self.awaits_peer(now_ms)
+            && !self.awaits_peer_table(now_ms)
     }
 
     /// Whether the host `id` is known to hold a lease on `address`, which then needs no probe.
     pub(crate) fn is_held_by(&self, address: Ipv4Addr, id: &[u8], now_ms: u64) -> bool {
         let is_held = |it: &Binding| it.host.id == id && it.is_live(now_ms);
-        !self.recovery.unconfirmed.contains(&address) && self.get(address).is_some_and(is_held)
+        !self.recovery.unconfirmed_addresses.contains(&address)
+            && self.get(address).is_some_and(is_held)
     }
 
     /// Merges the contents of a lease file that could not be read at startup.
@@ -70,16 +71,16 @@ impl LeaseTable {
         self.unacknowledged.extend(file.bindings.keys());
         self.merge_bindings(file.bindings, false, now_ms);
         self.merge_client_leases(file.client_leases);
-        self.record_progress(true, now_ms);
+        self.record_recovery_batch(true, now_ms);
     }
 
     /// Records that a batch of the missing leases has arrived. The recovery ends if `is_last` is set.
-    pub(super) fn record_progress(&mut self, is_last: bool, now_ms: u64) {
+    pub(super) fn record_recovery_batch(&mut self, is_last: bool, now_ms: u64) {
         if is_last {
             self.is_saved &= std::mem::take(&mut self.durable.incomplete_until_ms) == 0;
             self.durable.incomplete_timer.ends_ms = 0;
             self.recovery.awaits_peer_until_ms = 0;
-        } else if self.awaits_peer(now_ms) {
+        } else if self.awaits_peer_table(now_ms) {
             self.recovery.awaits_peer_until_ms = now_ms + PEER_WAIT_MS;
         }
     }

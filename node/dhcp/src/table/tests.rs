@@ -42,7 +42,7 @@ fn round_trip<T: Serialize + serde::de::DeserializeOwned>(message: &T) -> T {
 }
 
 fn exchange_update(tables: &mut [LeaseTable; 2], from: usize, now: [Now; 2]) {
-    let update = round_trip(&tables[from].next_update(Vec::new(), now[from].ms));
+    let update = round_trip(&tables[from].next_update(Vec::new(), now[from].monotonic_ms));
     let answer = tables[1 - from]
         .receive_update(&update, now[1 - from])
         .unwrap();
@@ -58,9 +58,9 @@ fn synchronize_tables(tables: &mut [LeaseTable; 2], now: [Now; 2]) {
 /// A rule that decides whether a node grants a host's request for an address.
 type GrantRule = fn(&LeaseTable, Ipv4Addr, &Host, Now) -> bool;
 
-fn production_rule(table: &LeaseTable, address: Ipv4Addr, host: &Host, now: Now) -> bool {
+fn production_grant_rule(table: &LeaseTable, address: Ipv4Addr, host: &Host, now: Now) -> bool {
     matches!(
-        table.availability(address, &host.id, now.ms),
+        table.availability(address, &host.id, now.monotonic_ms),
         Availability::Assigned | Availability::Free
     )
 }
@@ -142,8 +142,8 @@ impl PairModel {
                 }
             }
             36..50 if !self.is_partitioned => {
-                let claim = self.rng.random_bool(0.3).then_some((address, host));
-                let update = self.tables[node].next_update(claim.into_iter().collect(), now.ms);
+                let claims = Vec::from_iter(self.rng.random_bool(0.3).then_some((address, host)));
+                let update = self.tables[node].next_update(claims, now.monotonic_ms);
                 self.save(node);
                 self.in_flight.push((
                     node,
@@ -171,7 +171,7 @@ impl PairModel {
 
     fn clocks(&self) -> [Now; 2] {
         [0, 1].map(|node| Now {
-            ms: START_MS + self.now_ms - self.boots_ms[node],
+            monotonic_ms: START_MS + self.now_ms - self.boots_ms[node],
             unix_ms: self
                 .now_ms
                 .saturating_add_signed(self.clock_offsets_ms[node]),
@@ -192,7 +192,7 @@ impl PairModel {
         let durable = file::decode(&self.lease_files[node], now, None).unwrap();
         self.tables[node] = LeaseTable::new(durable, self.rng.random());
         if self.is_disk_full[node] {
-            self.tables[node].mark_outdated(now, 120_000);
+            self.tables[node].mark_file_outdated(now, 120_000);
             self.synchronize();
         }
     }
@@ -232,7 +232,7 @@ impl PairModel {
             return;
         }
         let now = self.clocks()[node];
-        if let Some(durable) = self.tables[node].unsaved() {
+        if let Some(durable) = self.tables[node].unsaved_leases() {
             self.lease_files[node] = file::encode(durable, now, None).unwrap();
         }
         self.tables[node].set_saved(true);
@@ -244,7 +244,7 @@ fn no_address_is_leased_twice_and_none_is_lost() {
     let mut reassignments = 0;
     for seed in 0..500 {
         let mut model =
-            PairModel::run(seed, production_rule).unwrap_or_else(|| panic!("seed {seed}"));
+            PairModel::run(seed, production_grant_rule).unwrap_or_else(|| panic!("seed {seed}"));
         reassignments += model.reassignments;
         model.now_ms += 1_000_000;
         model.synchronize();
@@ -253,7 +253,7 @@ fn no_address_is_leased_twice_and_none_is_lost() {
             "seed {seed}"
         );
         for number in 0..ADDRESS_COUNT {
-            let later_ms = model.clocks()[usize::from(number % 2)].ms;
+            let later_ms = model.clocks()[usize::from(number % 2)].monotonic_ms;
             let owner = &model.tables[usize::from(number % 2)];
             assert_eq!(
                 owner.availability(pool_address(number), b"new", later_ms),
@@ -268,11 +268,13 @@ fn no_address_is_leased_twice_and_none_is_lost() {
 #[test]
 fn simulation_detects_duplicate_leases_under_weakened_grant_rules() {
     let ignores_ownership: GrantRule = |table, address, host, now| {
-        table.availability(address, &host.id, now.ms) != Availability::Taken
+        table.availability(address, &host.id, now.monotonic_ms) != Availability::Taken
     };
     let ignores_unseen_renewals: GrantRule = |table, address, host, now| {
-        let has_expired = table.get(address).is_some_and(|it| !it.is_live(now.ms));
-        production_rule(table, address, host, now)
+        let has_expired = table
+            .get(address)
+            .is_some_and(|it| !it.is_live(now.monotonic_ms));
+        production_grant_rule(table, address, host, now)
             || has_expired && table.durable.share.owns(address)
     };
     let follows_the_wall_clock: GrantRule = |table, address, host, now| {
@@ -281,7 +283,7 @@ fn simulation_detects_duplicate_leases_under_weakened_grant_rules() {
                 .iter()
                 .all(|grant| grant.expires_ms + LEASE_GRACE_MS < now.unix_ms)
         });
-        production_rule(
+        production_grant_rule(
             table,
             address,
             host,
@@ -322,10 +324,10 @@ fn node_that_lost_its_lease_file_assigns_nothing_until_it_has_the_peers_table() 
     }
     synchronize_tables(&mut tables, [Now::at(START_MS); 2]);
     tables[0] = LeaseTable::new(PersistentLeases::default(), 1);
-    tables[0].set_share(PoolShare::Even);
-    tables[0].mark_incomplete(Now::at(START_MS), 60_000);
+    tables[0].set_pool_share(PoolShare::Even);
+    tables[0].mark_file_lost(Now::at(START_MS), 60_000);
     for _ in 0..4 {
-        assert!(addresses.clone().all(|it| !production_rule(
+        assert!(addresses.clone().all(|it| !production_grant_rule(
             &tables[0],
             it,
             &numbered_host(1),
@@ -333,7 +335,7 @@ fn node_that_lost_its_lease_file_assigns_nothing_until_it_has_the_peers_table() 
         )));
         exchange_update(&mut tables, 1, [Now::at(START_MS); 2]);
     }
-    assert!(production_rule(
+    assert!(production_grant_rule(
         &tables[0],
         pool_address(0),
         &numbered_host(1),
@@ -345,20 +347,20 @@ fn node_that_lost_its_lease_file_assigns_nothing_until_it_has_the_peers_table() 
 fn lease_granted_after_file_loss_wins_over_an_old_binding_with_a_future_time() {
     let mut tables = table_pair();
     let fast = Now {
-        ms: START_MS,
+        monotonic_ms: START_MS,
         unix_ms: 2 * START_MS,
     };
     tables[0].grant(pool_address(0), &numbered_host(0), fast, 1);
     synchronize_tables(&mut tables, [fast; 2]);
     let now = Now::at(START_MS + 100_000);
     tables[0] = LeaseTable::new(PersistentLeases::default(), 1);
-    tables[0].set_share(PoolShare::Even);
+    tables[0].set_pool_share(PoolShare::Even);
     tables[0].grant(pool_address(0), &numbered_host(1), now, 60_000);
     synchronize_tables(&mut tables, [now; 2]);
     assert!(
         tables
             .iter()
-            .all(|it| it.is_held_by(pool_address(0), &[1], now.ms))
+            .all(|it| it.is_held_by(pool_address(0), &[1], now.monotonic_ms))
     );
 }
 
@@ -395,13 +397,13 @@ fn lease_updates_are_compatible_with_releases_that_lack_the_timer_extension() {
         a.grant(pool_address(number), &numbered_host(number), now, 60_000);
     }
     let update = strip_extensions::<UpdateWithoutTimers, _>(
-        &a.next_update(vec![(pool_address(1), numbered_host(1))], now.ms),
+        &a.next_update(vec![(pool_address(1), numbered_host(1))], now.monotonic_ms),
     );
     let answer = b
         .receive_update(
             &update,
             Now {
-                ms: 1_000_000,
+                monotonic_ms: 1_000_000,
                 ..now
             },
         )
@@ -412,5 +414,5 @@ fn lease_updates_are_compatible_with_releases_that_lack_the_timer_extension() {
         strip_extensions::<(u64, Bindings), _>(&answer),
         now,
     );
-    assert!(a.is_held_by(pool_address(1), &[1], now.ms));
+    assert!(a.is_held_by(pool_address(1), &[1], now.monotonic_ms));
 }

@@ -29,14 +29,22 @@ impl LeaseTable {
     /// The DHCP client's last lease on `interface`, in monotonic time. It may have expired or been withdrawn.
     pub(crate) fn client_lease(&self, interface: Giid) -> Option<Lease> {
         let uplink = self.durable.client_leases.get(&interface)?;
-        Some(uplink.lease.as_ref()?.ending_at(uplink.timer.ends_ms))
+        Some(
+            uplink
+                .lease
+                .as_ref()?
+                .shifted_to_end_at(uplink.timer.ends_ms),
+        )
     }
 
     /// The DHCP client's last lease on `interface`, in Unix time for display.
-    pub(crate) fn client_lease_unix(&self, interface: Giid, now: Now) -> Option<Lease> {
+    pub(crate) fn client_lease_in_unix_time(&self, interface: Giid, now: Now) -> Option<Lease> {
         let uplink = self.durable.client_leases.get(&interface)?;
         let lease = uplink.lease.as_ref()?;
-        Some(lease.ending_at(now.display_ms(uplink.timer.ends_ms, lease.expires_ms)))
+        Some(
+            lease
+                .shifted_to_end_at(now.unix_ms_for_display(uplink.timer.ends_ms, lease.expires_ms)),
+        )
     }
 
     /// Stores the `lease`, in monotonic time, that a server has granted or refused to the DHCP client on `interface`.
@@ -44,7 +52,7 @@ impl LeaseTable {
         let uplink = self.durable.client_leases.entry(interface).or_default();
         *uplink = ClientLeaseRecord {
             version: now.unix_ms.max(uplink.version + 2),
-            lease: Some(lease.ending_at(now.to_unix_ms(lease.expires_ms))),
+            lease: Some(lease.shifted_to_end_at(now.to_unix_ms(lease.expires_ms))),
             timer: Timer {
                 ends_ms: lease.expires_ms,
             },

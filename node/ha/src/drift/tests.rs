@@ -9,8 +9,8 @@ fn at_second(seconds: u64) -> Instant {
 }
 
 /// The digest of a table with these sessions, using each ID as its fingerprint.
-fn digest_of(ids: &[u128]) -> Digest {
-    let mut digest = Digest::default();
+fn digest_of(ids: &[u128]) -> SessionTableDigest {
+    let mut digest = SessionTableDigest::default();
     for id in ids {
         digest.add(SessionId(*id), u64::try_from(*id).unwrap());
     }
@@ -23,26 +23,29 @@ fn exact_comparison_reports_a_differing_shard_immediately() {
     let equality = monitor.sample(
         &digest_of(&[1, 2]),
         &digest_of(&[1]),
-        DigestPrecision::Exact,
+        DigestConsistency::Exact,
         at_second(1),
     );
     assert_eq!((equality.equal, equality.different), (1023, 1));
     assert_eq!(equality.verified_ago, None, "one shard was never equal");
     assert_eq!(
-        monitor.shards_to_list(DigestPrecision::Exact),
+        monitor.shards_to_compare(DigestConsistency::Exact),
         [SessionId(2).shard()]
     );
     let equality = monitor.sample(
         &digest_of(&[1]),
         &digest_of(&[1]),
-        DigestPrecision::Exact,
+        DigestConsistency::Exact,
         at_second(2),
     );
     assert_eq!(
         (equality.equal, equality.verified_ago),
         (1024, Some(Duration::ZERO))
     );
-    assert_eq!(monitor.shards_to_list(DigestPrecision::Exact), [0_usize; 0]);
+    assert_eq!(
+        monitor.shards_to_compare(DigestConsistency::Exact),
+        [0_usize; 0]
+    );
 }
 
 #[test]
@@ -59,14 +62,17 @@ fn constantly_changing_shard_is_listed_but_not_reported_as_different() {
             digest_of(&same_shard[..count]),
             digest_of(&same_shard[..count - 1]),
         );
-        let equality = monitor.sample(&ahead, &behind, DigestPrecision::InFlight, at_second(1));
+        let equality = monitor.sample(&ahead, &behind, DigestConsistency::InFlight, at_second(1));
         assert_eq!((equality.moving, equality.different), (1, 0));
         let expected: &[usize] = if count < 3 { &[] } else { &[shard] };
-        assert_eq!(monitor.shards_to_list(DigestPrecision::InFlight), expected);
+        assert_eq!(
+            monitor.shards_to_compare(DigestConsistency::InFlight),
+            expected
+        );
     }
     monitor.mark_verified(shard, at_second(9));
     assert_eq!(
-        monitor.shards_to_list(DigestPrecision::InFlight),
+        monitor.shards_to_compare(DigestConsistency::InFlight),
         [0_usize; 0]
     );
 }
@@ -77,7 +83,12 @@ fn unchanged_mismatch_is_reported_as_different_after_three_samples() {
     let (here, there) = (digest_of(&[1, 2]), digest_of(&[1]));
     let mut different = Vec::new();
     for second in 0..5 {
-        let equality = monitor.sample(&here, &there, DigestPrecision::InFlight, at_second(second));
+        let equality = monitor.sample(
+            &here,
+            &there,
+            DigestConsistency::InFlight,
+            at_second(second),
+        );
         different.push(equality.different);
     }
     assert_eq!(different, [0, 0, 0, 1, 1]);
@@ -89,7 +100,7 @@ fn differing_sessions_are_classified_as_older_newer_missing_or_uncommitted() {
         [(1, 1), (2, 1), (3, 2), (5, 1)].map(|(id, version)| (SessionId(id), (EPOCH_A, version)));
     let committed =
         [(1, 1), (2, 2), (3, 1), (4, 1)].map(|(id, version)| (SessionId(id), (EPOCH_A, version)));
-    let suspects = find_suspects(held, committed);
+    let suspects = find_differing_sessions(held, committed);
     let differences: Vec<_> = suspects
         .iter()
         .filter_map(|suspect| Some((suspect.id.0, suspect.difference()?)))
@@ -119,11 +130,11 @@ fn differing_sessions_are_rechecked_only_after_changes_in_flight_have_arrived() 
     let settled = |now, oldest, precision| {
         is_ready_for_recheck(at_second(10), at_second(now), oldest, precision)
     };
-    assert!(settled(10, second, DigestPrecision::Exact));
-    assert!(!settled(11, Duration::ZERO, DigestPrecision::InFlight));
-    assert!(settled(13, second, DigestPrecision::InFlight));
+    assert!(settled(10, second, DigestConsistency::Exact));
+    assert!(!settled(11, Duration::ZERO, DigestConsistency::InFlight));
+    assert!(settled(13, second, DigestConsistency::InFlight));
     assert!(
-        !settled(13, 3 * second, DigestPrecision::InFlight),
+        !settled(13, 3 * second, DigestConsistency::InFlight),
         "a change may still be in flight"
     );
 }

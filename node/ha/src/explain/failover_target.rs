@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use types::Name;
 
-use super::{Component, Consequence, ExplainInputs};
+use super::{Component, ExplainInputs, FailurePrediction};
 use crate::readiness::NodeRole;
 use crate::verdict::NodeFacts;
 
@@ -40,7 +40,7 @@ impl FailoverTarget {
         let interfaces_down = down(standby);
         let has_link = interfaces_down.len() < site.interfaces.len();
         let holds_everything = standby.is_some_and(|standby| standby.has_all_state);
-        let answers_on = site.peer_replies_on.filter(|_| standby.is_none());
+        let answers_on = site.peer_reply_interface.filter(|_| standby.is_none());
         // The active node's pending changes may not have reached the standby.
         let pending = active.map_or(0, |active| active.pending);
         let unreplicated = site.sessions.map(|all| pending.min(all));
@@ -82,7 +82,7 @@ impl FailoverTarget {
     }
 
     /// The interfaces that are down only on the active node, which uses the standby's links for them.
-    pub(super) fn served_by_standby(&self) -> impl Iterator<Item = &Name> {
+    pub(super) fn interfaces_using_standby_links(&self) -> impl Iterator<Item = &Name> {
         let (_, down) = &self.active_node;
         down.iter()
             .filter(|name| !self.interfaces_down.contains(name))
@@ -124,34 +124,35 @@ impl FailoverTarget {
     }
 
     /// Predicts the failure of one interface on the active node. The role goes to the node with more working links.
-    pub(super) fn interface_fails(
+    pub(super) fn predict_interface_failure(
         &self,
         interface: &Name,
         site: &ExplainInputs<'_>,
-    ) -> Consequence {
+    ) -> FailurePrediction {
         let component = Component::Interface(interface.clone());
         let (active, down) = &self.active_node;
         if down.contains(interface) {
             let effect = format!("no change: it is already down on node {active}");
-            return Consequence::outage(component, effect, Some(0));
+            return FailurePrediction::outage(component, effect, Some(0));
         }
         let down = down.len() + 1;
         let lends = self.replies_on.is_none() && !self.interfaces_down.contains(interface);
         if self.can_forward && self.interfaces_down.len() < down {
-            let skew = self.replies_on.as_ref().map(|_| site.timers.skew);
+            let skew = self.replies_on.as_ref().map(|_| site.timers.skew_time);
             let detection = LINK_DETECTION_TIME + skew.unwrap_or_default();
-            Consequence {
+            FailurePrediction {
                 component,
                 effect: self.takeover_effect(),
-                gap: self.outage_duration(detection.max(site.timers.probe_hold)),
+                outage_time: self
+                    .outage_duration(detection.max(site.timers.dual_active_probe_delay)),
                 sessions_lost: self.sessions_lost,
             }
         } else if self.can_forward && lends {
             let name = &self.name;
-            Consequence {
+            FailurePrediction {
                 component,
                 effect: format!("node {active} keeps forwarding through node {name}'s link"),
-                gap: Some(FABRIC_SWITCH_TIME),
+                outage_time: Some(FABRIC_SWITCH_TIME),
                 sessions_lost: Some(0),
             }
         } else {
@@ -162,7 +163,7 @@ impl FailoverTarget {
             } else {
                 "forwarding stops until it is repaired".to_owned()
             };
-            Consequence::outage(component, effect, site.sessions)
+            FailurePrediction::outage(component, effect, site.sessions)
         }
     }
 }

@@ -2,12 +2,12 @@
 
 use types::Name;
 
-use super::{Component, Consequence, ExplainInputs};
+use super::{Component, ExplainInputs, FailurePrediction};
 use crate::placement::FABRIC_TIMEOUT;
 use crate::verdict::{NodeFacts, Quorum, WITNESS_UNREACHABLE_AFTER, WitnessFacts};
 
 impl ExplainInputs<'_> {
-    pub(super) fn witness_fails(&self, witness: &WitnessFacts) -> Consequence {
+    pub(super) fn predict_witness_failure(&self, witness: &WitnessFacts) -> FailurePrediction {
         let peer = self.facts.peer.as_ref();
         let reports = peer.and_then(|peer| peer.report.as_ref());
         let mut nodes = core::iter::once(&self.facts.local).chain(reports);
@@ -28,18 +28,20 @@ impl ExplainInputs<'_> {
         } else {
             "the configuration is read-only until it or the peer recovers; forwarding continues"
         };
-        Consequence::harmless(Component::Witness(witness.name.clone()), effect.to_owned())
+        FailurePrediction::harmless(Component::Witness(witness.name.clone()), effect.to_owned())
     }
 
-    pub(super) fn link_fails(&self, name: &Name) -> Consequence {
+    pub(super) fn predict_ha_link_failure(&self, name: &Name) -> FailurePrediction {
         let (this, others): (Vec<_>, Vec<_>) =
             self.facts.links.iter().partition(|link| link.name == *name);
         let mut others = others.into_iter();
-        let is_last = !others.clone().any(|link| link.up && link.peer_receives);
-        if is_last && self.facts.are_groups_split() {
+        let is_last = !others
+            .clone()
+            .any(|link| link.up && link.peer_receives_heartbeats);
+        if is_last && self.facts.are_both_nodes_active_for_groups() {
             return self.fabric_fails(name);
         }
-        let effect = match others.find(|link| link.up && link.peer_receives) {
+        let effect = match others.find(|link| link.up && link.peer_receives_heartbeats) {
             _ if this.iter().any(|link| !link.up) => "no change: it is already down".to_owned(),
             Some(other) => format!("no effect: {} carries the heartbeats", other.name),
             None => {
@@ -47,16 +49,16 @@ impl ExplainInputs<'_> {
                     .to_owned()
             }
         };
-        Consequence::harmless(Component::HaLink(name.clone()), effect)
+        FailurePrediction::harmless(Component::HaLink(name.clone()), effect)
     }
 
     /// Predicts the loss of the last HA link while the redundancy groups are active on different nodes.
-    fn fabric_fails(&self, name: &Name) -> Consequence {
+    fn fabric_fails(&self, name: &Name) -> FailurePrediction {
         let ExplainInputs { timers, .. } = self;
-        Consequence {
+        FailurePrediction {
             component: Component::HaLink(name.clone()),
             effect: "traffic between groups stops until all groups move to the node that is active for the first group".to_owned(),
-            gap: Some(FABRIC_TIMEOUT.max(timers.advert_interval * 2) + timers.skew),
+            outage_time: Some(FABRIC_TIMEOUT.max(timers.advert_interval * 2) + timers.skew_time),
             sessions_lost: None,
         }
     }

@@ -6,24 +6,24 @@ use crate::verdict::tests::{healthy_pair, peer_report_mut};
 
 const TIMERS: DetectionTimers = DetectionTimers {
     detection_time: None,
-    probe_hold: Duration::ZERO,
+    dual_active_probe_delay: Duration::ZERO,
     heartbeat_interval: Duration::from_millis(5),
     advert_interval: Duration::from_millis(10),
-    skew: Duration::from_millis(6),
+    skew_time: Duration::from_millis(6),
 };
 
-fn predictions(change: impl Fn(&mut PairFacts)) -> Vec<Consequence> {
+fn predictions(change: impl Fn(&mut PairFacts)) -> Vec<FailurePrediction> {
     predictions_with_probe_reply(None, change)
 }
 
 fn predictions_with_probe_reply(
-    peer_replies_on: Option<&Name>,
+    peer_reply_interface: Option<&Name>,
     change: impl Fn(&mut PairFacts),
-) -> Vec<Consequence> {
+) -> Vec<FailurePrediction> {
     let mut facts = healthy_pair();
     change(&mut facts);
     predict_failures(&ExplainInputs {
-        peer_replies_on,
+        peer_reply_interface,
         facts: &facts,
         sessions: Some(1_000),
         interfaces: &[Name::from("lan"), Name::from("wan")],
@@ -31,13 +31,13 @@ fn predictions_with_probe_reply(
     })
 }
 
-fn outcome_of(reported: &[Consequence], part: &Component) -> (Option<Duration>, u64, String) {
+fn outcome_of(reported: &[FailurePrediction], part: &Component) -> (Option<Duration>, u64, String) {
     let found = reported
         .iter()
         .find(|reported| reported.component == *part)
         .unwrap();
     (
-        found.gap,
+        found.outage_time,
         found.sessions_lost.unwrap(),
         found.effect.clone(),
     )
@@ -175,7 +175,11 @@ fn without_an_active_node_every_failure_is_predicted_to_change_nothing() {
         .collect();
     let standby = |name: &str| Component::Standby(name.to_owned());
     assert_eq!(parts, [standby("a"), standby("b")]);
-    assert!(reported.iter().all(|reported| reported.gap.is_none()));
+    assert!(
+        reported
+            .iter()
+            .all(|reported| reported.outage_time.is_none())
+    );
 }
 
 #[test]
@@ -230,14 +234,14 @@ fn conflict_probe_hold_determines_the_gap_when_only_advertisements_are_missing()
     let mut facts = healthy_pair();
     peer_report_mut(&mut facts).missing_adverts_on = vec![Name::from("lan0")];
     peer_report_mut(&mut facts).filtered_adverts_on = vec![Name::from("lan0")];
-    let probe_hold = Duration::from_millis(3_500);
+    let dual_active_probe_delay = Duration::from_millis(3_500);
     let reported = predict_failures(&ExplainInputs {
-        peer_replies_on: None,
+        peer_reply_interface: None,
         facts: &facts,
         sessions: Some(1_000),
         interfaces: &[Name::from("lan"), Name::from("wan")],
         timers: DetectionTimers {
-            probe_hold,
+            dual_active_probe_delay,
             ..TIMERS
         },
     });
@@ -245,7 +249,10 @@ fn conflict_probe_hold_determines_the_gap_when_only_advertisements_are_missing()
         Component::Active("a".to_owned()),
         Component::Interface("lan".into()),
     ] {
-        assert_eq!(outcome_of(&reported, &part).0, Some(probe_hold));
+        assert_eq!(
+            outcome_of(&reported, &part).0,
+            Some(dual_active_probe_delay)
+        );
     }
 }
 

@@ -11,11 +11,11 @@ pub(super) const RATE_LIMIT_WINDOW: Duration = Duration::from_hours(1);
 
 /// A rate limiter for automatic switchovers. It holds the times of the most recent ones, oldest first.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct SwitchoverBudget([Option<Instant>; MAX_SWITCHOVERS]);
+pub(super) struct SwitchoverRateLimit([Option<Instant>; MAX_SWITCHOVERS]);
 
-impl SwitchoverBudget {
+impl SwitchoverRateLimit {
     /// Records a switchover and returns `None`, or returns the time to wait if the limit is reached.
-    pub(super) fn try_spend(&mut self, now: Instant) -> Option<Duration> {
+    pub(super) fn record_or_wait_time(&mut self, now: Instant) -> Option<Duration> {
         let Self(moves) = self;
         let [oldest, ..] = *moves;
         let held_until = oldest.map(|at| at + RATE_LIMIT_WINDOW);

@@ -21,7 +21,7 @@ impl EffectivePriority {
 
     /// Whether this node has better reachability than `other`, and should therefore be active. Fewer links down wins;
     /// otherwise the lower penalty must outweigh the difference of priorities.
-    pub fn reaches_more_than(self, other: Self) -> bool {
+    pub fn has_better_reachability_than(self, other: Self) -> bool {
         match self.links_down.cmp(&other.links_down) {
             Ordering::Less => true,
             Ordering::Equal => self.penalty < other.penalty && self.score() > other.score(),

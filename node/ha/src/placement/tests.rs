@@ -11,16 +11,16 @@ const DETECTION_SKEW: Duration = Duration::from_millis(25);
 /// The default test inputs: this node is active with priority 100, and the peer has priority 110 and is fully ready.
 fn default_facts() -> PlacementFacts {
     PlacementFacts {
-        affinity: GroupAffinity::Connected,
+        affinity: FirstGroupConnectivity::Connected,
         active_since: Some(Instant::START),
         local: effective_priority(100, 0),
         peer: Some(effective_priority(110, 0)),
-        peer_unpenalized: effective_priority(110, 0),
+        peer_configured_priority: effective_priority(110, 0),
         peer_readiness: PeerReadiness::FullyReady,
-        detection_skew: DETECTION_SKEW,
+        peer_detection_delay: DETECTION_SKEW,
         fault: None,
         request: PlacementRequest::NoRequest,
-        peer_reaches_all: true,
+        peer_has_full_reachability: true,
         in_maintenance: false,
         is_node_in_maintenance: false,
         utc_hour: 12,
@@ -461,7 +461,7 @@ fn operator_switchover_and_maintenance_suppress_the_revert() {
 #[test]
 fn revert_waits_until_the_peer_reaches_all_neighbours() {
     let returning = PlacementFacts {
-        peer_reaches_all: false,
+        peer_has_full_reachability: false,
         ..default_facts()
     };
     for policy in [FailbackPolicy::Immediate, FailbackPolicy::WhenReady] {

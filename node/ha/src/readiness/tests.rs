@@ -14,11 +14,11 @@ fn ready_standby_facts() -> ReadinessFacts {
         running_revision: Revision(3),
         active_epoch: None,
         is_peer_reachable: true,
-        control: HEALTHY_GROUP,
-        state: HEALTHY_GROUP,
+        control_group: HEALTHY_GROUP,
+        state_group: HEALTHY_GROUP,
         is_peer_republishing: false,
         is_active_peer_unresponsive: false,
-        start_hold: Duration::ZERO,
+        remaining_startup_hold: Duration::ZERO,
         interfaces_down: Vec::new(),
         local_faults: Vec::new(),
         storage_error: None,
@@ -69,7 +69,7 @@ fn standby_is_not_ready_while_the_active_nodes_sessions_do_not_arrive() {
 #[test]
 fn node_that_is_a_state_group_learner_has_state_syncing() {
     let mut facts = ready_standby_facts();
-    facts.state.is_voter = false;
+    facts.state_group.is_voter = false;
     assert_eq!(assess_readiness(&facts).role, NodeRole::Syncing);
 }
 
@@ -100,8 +100,8 @@ fn an_active_node_without_its_peer_is_active_and_not_ready() {
 #[test]
 fn stopped_raft_group_is_reported_once_with_its_cause() {
     let mut facts = ready_standby_facts();
-    facts.control.has_leader = false;
-    facts.control.stopped = Some("no room for the store".to_owned());
+    facts.control_group.has_leader = false;
+    facts.control_group.stopped = Some("no room for the store".to_owned());
     let verdict = assess_readiness(&facts);
     assert_eq!(verdict.role, NodeRole::StandbyNotReady);
     let reasons: Vec<_> = verdict.reasons.iter().map(ToString::to_string).collect();
@@ -131,7 +131,7 @@ fn full_disk_makes_the_node_not_ready_with_an_explanation() {
 fn node_without_peer_and_leader_is_isolated() {
     let mut facts = ready_standby_facts();
     facts.is_peer_reachable = false;
-    facts.state.has_leader = false;
+    facts.state_group.has_leader = false;
     assert_eq!(assess_readiness(&facts).role, NodeRole::Isolated);
 }
 

@@ -7,8 +7,8 @@ mod role;
 use core::time::Duration;
 
 use super::{
-    Check, CheckFailure, Maintenance, NodeFacts, OverdueStandby, PairFacts, PeerFacts, Quorum,
-    Verdict,
+    Check, CheckFailure, Maintenance, NodeFacts, OverdueFailoverDrill, PairFacts, PeerFacts,
+    Quorum, Verdict,
 };
 use role::{check_links_via_peer, check_roles, check_standby, for_each_group};
 use types::Name;
@@ -47,7 +47,7 @@ pub(super) fn run_all_checks(facts: &PairFacts) -> Vec<CheckFailure> {
             "add a second node for redundancy",
         )),
     }
-    if facts.state_matches == Some(false) {
+    if facts.committed_tables_match == Some(false) {
         let found = "the committed session tables of the nodes differ at the same log index";
         let advice = "the node with the corrupt table restarts automatically, at most once a day, and resyncs from \
              its peer; if this recurs, test the memory of both machines";
@@ -55,7 +55,7 @@ pub(super) fn run_all_checks(facts: &PairFacts) -> Vec<CheckFailure> {
     }
     check_ha_links(facts, &mut failed);
     check_witness(facts, &mut failed);
-    check_candidates(facts, &mut failed);
+    check_superseded_configs(facts, &mut failed);
     failed.extend(facts.overdue_standby.as_ref().map(overdue_drill_failure));
     failed.extend(facts.failed_drills.iter().map(drill_failure));
 
@@ -179,7 +179,10 @@ fn check_ha_links(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     if !facts.links.iter().any(|link| link.up) {
         return;
     }
-    let passes = facts.links.iter().any(|link| link.up && link.peer_receives);
+    let passes = facts
+        .links
+        .iter()
+        .any(|link| link.up && link.peer_receives_heartbeats);
     if passes {
         failed.extend(facts.groups.iter().filter_map(role::check_heartbeat_port));
     }
@@ -190,7 +193,7 @@ fn check_ha_links(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
         failed.push(CheckFailure::degraded(Check::HaLinks, found, advice));
     }
     for link in &facts.links {
-        let found = match (link.up, link.peer_receives) {
+        let found = match (link.up, link.peer_receives_heartbeats) {
             (true, true) if link.loss_percent < LINK_LOSS_LIMIT_PERCENT => continue,
             (true, true) => format!(
                 "HA link {} loses {} of 100 heartbeats",
@@ -247,7 +250,7 @@ fn check_witness(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
 }
 
 /// Reports configurations that were committed during a partition and then superseded.
-fn check_candidates(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
+fn check_superseded_configs(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     let names: Vec<_> = facts.candidates.iter().map(Name::as_str).collect();
     let [first, ..] = names.as_slice() else {
         return;
@@ -265,8 +268,8 @@ fn check_candidates(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     ));
 }
 
-fn overdue_drill_failure(standby: &OverdueStandby) -> CheckFailure {
-    let OverdueStandby {
+fn overdue_drill_failure(standby: &OverdueFailoverDrill) -> CheckFailure {
+    let OverdueFailoverDrill {
         name,
         days_inactive,
         was_never_active,

@@ -145,7 +145,7 @@ pub struct LinkFacts {
     /// Whether the peer's heartbeats arrive on this link.
     pub up: bool,
     /// Whether the peer reports that it receives this node's heartbeats on this link.
-    pub peer_receives: bool,
+    pub peer_receives_heartbeats: bool,
     /// The percentage of the peer's recent heartbeats that were lost while the link was up.
     pub loss_percent: u8,
 }
@@ -206,7 +206,7 @@ pub enum Maintenance {
 
 /// A standby that has not been active within the configured interval for drills (trial switchovers).
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct OverdueStandby {
+pub struct OverdueFailoverDrill {
     /// The standby node's name.
     pub name: String,
     /// The days since the node last became active or, if it never was, since the oldest recorded role change.
@@ -229,11 +229,11 @@ pub struct PairFacts {
     /// The HA links.
     pub links: Vec<LinkFacts>,
     /// Whether both nodes' committed tables match at the same log index; `None` until they have been compared.
-    pub state_matches: Option<bool>,
+    pub committed_tables_match: Option<bool>,
     /// The names of configurations that were committed during a partition, then superseded and saved for review.
     pub candidates: Vec<Name>,
     /// The standby, if it has not been active within the drill interval.
-    pub overdue_standby: Option<OverdueStandby>,
+    pub overdue_standby: Option<OverdueFailoverDrill>,
     /// The name of each node whose last drill failed, with the drill's finding.
     pub failed_drills: Vec<(String, String)>,
     /// The redundancy groups, if there are several. In the other fields, active then means active for any group.
@@ -241,5 +241,5 @@ pub struct PairFacts {
     /// Whether the fabric is down. It carries traffic between redundancy groups that are active on different nodes.
     pub is_fabric_down: bool,
     /// Whether advertisements for the virtual addresses arrive from another VRRP router.
-    pub sees_other_router: bool,
+    pub sees_other_vrrp_router: bool,
 }

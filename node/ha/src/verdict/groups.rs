@@ -37,7 +37,7 @@ impl PairFacts {
     }
 
     /// Whether some groups are active on this node and others on the peer.
-    pub fn are_groups_split(&self) -> bool {
+    pub fn are_both_nodes_active_for_groups(&self) -> bool {
         let groups = || self.groups.iter();
         groups().any(|group| group.local_epoch.is_some())
             && groups().any(|group| group.peer_epoch.is_some())
@@ -74,7 +74,7 @@ mod tests {
     const EPOCH: Option<Epoch> = Some(Epoch(0x101));
 
     /// A healthy pair in which this node is active for the LAN group, and the peer for the WAN group.
-    fn split_groups() -> PairFacts {
+    fn active_active_pair() -> PairFacts {
         let group = |name: &str, local_epoch, peer_epoch| GroupFacts {
             name: name.into(),
             interfaces: vec![name.into()],
@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn split_brain_requires_both_nodes_active_for_the_same_group() {
-        let mut facts = split_groups();
+        let mut facts = active_active_pair();
         assert_eq!(evaluate_verdict(&facts).failed, []);
         facts.groups[1].local_epoch = EPOCH;
         let (verdict, _, found) = worst_failure(&facts);
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn group_without_an_active_node_is_reported_even_if_another_group_has_one() {
-        let mut facts = split_groups();
+        let mut facts = active_active_pair();
         facts.groups[1].peer_epoch = None;
         let found = "redundancy-group wan: no node is active".to_owned();
         assert_eq!(
@@ -123,14 +123,14 @@ mod tests {
 
     #[test]
     fn active_node_is_checked_as_standby_for_the_peers_groups() {
-        let mut facts = split_groups();
+        let mut facts = active_active_pair();
         facts.local.interfaces_down = vec!["wan".into()];
         let found = format!("redundancy-group wan: node {} is failed", facts.local.name);
         assert_eq!(
             worst_failure(&facts),
             (Verdict::Unprotected, Check::Standby, found)
         );
-        let mut facts = split_groups();
+        let mut facts = active_active_pair();
         facts.local.has_all_state = false;
         let (verdict, check, _) = worst_failure(&facts);
         assert_eq!((verdict, check), (Verdict::Degraded, Check::Standby));
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn failed_forwarding_over_the_ha_links_degrades_the_verdict() {
-        let mut facts = split_groups();
+        let mut facts = active_active_pair();
         facts.is_fabric_down = true;
         let (verdict, check, _) = worst_failure(&facts);
         assert_eq!((verdict, check), (Verdict::Degraded, Check::HaLinks));
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn blocked_heartbeat_port_is_reported_instead_of_a_missing_active_node() {
-        let mut facts = split_groups();
+        let mut facts = active_active_pair();
         (facts.groups[1].peer_epoch, facts.groups[1].blocked_port) = (None, Some(7403));
         let failed = evaluate_verdict(&facts).failed;
         assert!(

@@ -54,14 +54,14 @@ pub(crate) fn healthy_pair() -> PairFacts {
     let link = |name: &str| LinkFacts {
         name: Name::from(name),
         up: true,
-        peer_receives: true,
+        peer_receives_heartbeats: true,
         loss_percent: 0,
     };
     PairFacts {
         groups: Vec::new(),
         failed_drills: Vec::new(),
         is_fabric_down: false,
-        sees_other_router: false,
+        sees_other_vrrp_router: false,
         maintenance: Vec::new(),
         local: healthy_node("a", NodeRole::Active),
         peer: Some(PeerFacts {
@@ -82,14 +82,14 @@ pub(crate) fn healthy_pair() -> PairFacts {
             excessive_rtt: None,
         }),
         links: vec![link("ha0"), link("ha1")],
-        state_matches: Some(true),
+        committed_tables_match: Some(true),
         candidates: Vec::new(),
         overdue_standby: None,
     }
 }
 
 /// The verdict and the failed checks after applying `change` to a healthy pair.
-fn verdict_after(change: impl Fn(&mut PairFacts)) -> (Verdict, Vec<Check>) {
+fn verdict_after_change(change: impl Fn(&mut PairFacts)) -> (Verdict, Vec<Check>) {
     let mut facts = healthy_pair();
     change(&mut facts);
     let judgement = evaluate_verdict(&facts);
@@ -125,7 +125,7 @@ fn invalid_datagrams_instead_of_heartbeats_suggest_a_key_mismatch() {
 
 #[test]
 fn peer_with_a_different_revision_and_a_damaged_store_degrades_the_verdict() {
-    let checks = verdict_after(|facts| {
+    let checks = verdict_after_change(|facts| {
         peer_mut(facts).differing_revision = Some(Revision(6));
         peer_report_mut(facts).storage.damaged = vec!["/data/control.damaged".to_owned()];
     });
@@ -139,16 +139,16 @@ fn stopped_raft_group_gives_the_same_verdict_on_either_node() {
     let stopped = || Quorum::Stopped { why: why.clone() };
     let reported = (Verdict::Degraded, vec![Check::Groups]);
     assert_eq!(
-        verdict_after(|facts| facts.local.control = stopped()),
+        verdict_after_change(|facts| facts.local.control = stopped()),
         reported
     );
     assert_eq!(
-        verdict_after(|facts| peer_report_mut(facts).control = stopped()),
+        verdict_after_change(|facts| peer_report_mut(facts).control = stopped()),
         reported
     );
-    let (verdict, _) = verdict_after(|facts| peer_report_mut(facts).state = stopped());
+    let (verdict, _) = verdict_after_change(|facts| peer_report_mut(facts).state = stopped());
     assert_eq!(verdict, Verdict::Unprotected);
-    let (verdict, _) = verdict_after(|facts| {
+    let (verdict, _) = verdict_after_change(|facts| {
         facts.local.control = stopped();
         peer_report_mut(facts).control = Quorum::NoLeader;
     });
@@ -157,16 +157,20 @@ fn stopped_raft_group_gives_the_same_verdict_on_either_node() {
 
 #[test]
 fn only_a_large_clock_offset_degrades_the_verdict() {
-    let reported =
-        |secs| verdict_after(|facts| peer_mut(facts).clock_offset = Duration::from_secs(secs));
+    let reported = |secs| {
+        verdict_after_change(|facts| peer_mut(facts).clock_offset = Duration::from_secs(secs))
+    };
     assert_eq!(reported(3), (Verdict::Protected, Vec::new()));
     assert_eq!(reported(10_000), (Verdict::Degraded, vec![Check::Clocks]));
 }
 
 #[test]
 fn a_healthy_pair_is_protected_seen_from_either_node() {
-    assert_eq!(verdict_after(|_| {}), (Verdict::Protected, Vec::new()));
-    let from_the_standby = verdict_after(|facts| {
+    assert_eq!(
+        verdict_after_change(|_| {}),
+        (Verdict::Protected, Vec::new())
+    );
+    let from_the_standby = verdict_after_change(|facts| {
         facts.local = healthy_node("b", NodeRole::StandbyReady);
         let peer = peer_mut(facts);
         peer.active = Some(EPOCH);
@@ -183,38 +187,42 @@ fn severe_faults_give_unprotected_no_quorum_or_split_brain() {
         facts.links.iter_mut().for_each(|link| link.up = false);
     };
     assert_eq!(
-        verdict_after(silent),
+        verdict_after_change(silent),
         (Verdict::Unprotected, vec![Check::Peer])
     );
     for role in [NodeRole::Failed, NodeRole::Joining, NodeRole::Isolated] {
         assert_eq!(
-            verdict_after(|facts| peer_report_mut(facts).role = role),
+            verdict_after_change(|facts| peer_report_mut(facts).role = role),
             (Verdict::Unprotected, vec![Check::Standby])
         );
     }
     assert_eq!(
-        verdict_after(|facts| facts.local.control = Quorum::NoLeader),
+        verdict_after_change(|facts| facts.local.control = Quorum::NoLeader),
         (Verdict::NoQuorum, vec![Check::Quorum])
     );
     assert_eq!(
-        verdict_after(|facts| peer_mut(facts).active = Some(Epoch(0x202))).0,
+        verdict_after_change(|facts| peer_mut(facts).active = Some(Epoch(0x202))).0,
         Verdict::SplitBrain
     );
     assert_eq!(
-        verdict_after(|facts| facts.local = healthy_node("a", NodeRole::StandbyReady)),
+        verdict_after_change(|facts| facts.local = healthy_node("a", NodeRole::StandbyReady)),
         (Verdict::Unprotected, vec![Check::Roles])
     );
     // One node is isolated although its carrier and the HA links are up.
     assert_eq!(
-        verdict_after(|facts| peer_report_mut(facts).missing_adverts_on = vec![Name::from("lan0")]),
+        verdict_after_change(
+            |facts| peer_report_mut(facts).missing_adverts_on = vec![Name::from("lan0")]
+        ),
         (Verdict::Unprotected, vec![Check::Interfaces])
     );
     assert_eq!(
-        verdict_after(|facts| facts.state_matches = Some(false)),
+        verdict_after_change(|facts| facts.committed_tables_match = Some(false)),
         (Verdict::Unprotected, vec![Check::Drift])
     );
     assert_eq!(
-        verdict_after(|facts| (facts.peer, facts.witness, facts.links) = (None, None, Vec::new())),
+        verdict_after_change(
+            |facts| (facts.peer, facts.witness, facts.links) = (None, None, Vec::new())
+        ),
         (Verdict::Unprotected, vec![Check::Peer])
     );
 }
@@ -247,7 +255,10 @@ fn each_minor_fault_fails_its_check_and_gives_degraded() {
         ),
         (|facts| peer_mut(facts).report = None, Check::Peer),
         (|facts| facts.links[1].up = false, Check::HaLinks),
-        (|facts| facts.links[0].peer_receives = false, Check::HaLinks),
+        (
+            |facts| facts.links[0].peer_receives_heartbeats = false,
+            Check::HaLinks,
+        ),
         (|facts| facts.links[0].loss_percent = 40, Check::HaLinks),
         (
             |facts| witness_mut(facts).last_seen_ago = None,
@@ -268,7 +279,10 @@ fn each_minor_fault_fails_its_check_and_gives_degraded() {
         ),
     ];
     for (change, check) in table {
-        assert_eq!(verdict_after(change), (Verdict::Degraded, vec![check]));
+        assert_eq!(
+            verdict_after_change(change),
+            (Verdict::Degraded, vec![check])
+        );
     }
 }
 
@@ -300,7 +314,10 @@ fn each_configuration_or_replication_fault_fails_its_check_and_gives_degraded() 
         ),
     ];
     for (change, check) in table {
-        assert_eq!(verdict_after(change), (Verdict::Degraded, vec![check]));
+        assert_eq!(
+            verdict_after_change(change),
+            (Verdict::Degraded, vec![check])
+        );
     }
 }
 
@@ -330,36 +347,39 @@ fn disk_fault_or_slow_witness_degrades_the_verdict() {
         ),
     ];
     for (change, check) in table {
-        assert_eq!(verdict_after(change), (Verdict::Degraded, vec![check]));
+        assert_eq!(
+            verdict_after_change(change),
+            (Verdict::Degraded, vec![check])
+        );
     }
 }
 
 #[test]
 fn unknown_values_do_not_fail_any_check() {
-    let unknown = verdict_after(|facts| {
+    let unknown = verdict_after_change(|facts| {
         facts.local.storage.free_percent = None;
         facts.local.verified_ago = None;
         facts.witness = None;
-        facts.state_matches = None;
+        facts.committed_tables_match = None;
     });
     assert_eq!(unknown, (Verdict::Protected, Vec::new()));
 }
 
 #[test]
 fn failures_sort_by_severity_and_maintenance_does_not_mask_split_brain() {
-    let (verdict, checks) = verdict_after(|facts| {
+    let (verdict, checks) = verdict_after_change(|facts| {
         facts.links[0].up = false;
         facts.local.state = Quorum::NoLeader;
     });
     assert_eq!(verdict, Verdict::NoQuorum);
     assert_eq!(checks, [Check::Quorum, Check::HaLinks]);
-    let (verdict, checks) = verdict_after(|facts| {
+    let (verdict, checks) = verdict_after_change(|facts| {
         facts.maintenance = vec![Maintenance::Router];
         facts.peer = None;
     });
     assert_eq!(verdict, Verdict::Maintenance);
     assert_eq!(checks.first(), Some(&Check::Maintenance));
-    let (verdict, checks) = verdict_after(|facts| {
+    let (verdict, checks) = verdict_after_change(|facts| {
         facts.maintenance = vec![Maintenance::Router];
         peer_mut(facts).active = Some(Epoch(0x202));
     });
@@ -387,7 +407,7 @@ fn superseded_configurations_are_reported_with_the_drop_command() {
 fn overdue_standby_is_reported_with_the_drill_command() {
     for (was_never_active, expected) in [(true, "has not been active"), (false, "40 days ago")] {
         let mut facts = healthy_pair();
-        facts.overdue_standby = Some(OverdueStandby {
+        facts.overdue_standby = Some(OverdueFailoverDrill {
             name: "b".to_owned(),
             days_inactive: 40,
             was_never_active,

@@ -18,12 +18,12 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 const COMMIT_REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The extra time that a node gets to process the configuration `text`: half a second per megabyte.
-pub(super) fn processing_allowance(text: &str) -> Duration {
+pub(super) fn extra_time_for_config_size(text: &str) -> Duration {
     Duration::from_nanos(500) * u32::try_from(text.len()).unwrap_or(u32::MAX)
 }
 
 fn apply_timeout(state: &ControlState) -> Duration {
-    APPLY_TIMEOUT + processing_allowance(state.config().map_or("", |it| &it.text))
+    APPLY_TIMEOUT + extra_time_for_config_size(state.config().map_or("", |it| &it.text))
 }
 
 /// Waits until both nodes have applied `revision` or time out, and returns `reply` with the result for each.
@@ -59,7 +59,8 @@ pub(crate) async fn await_applied_locally(ctx: &NodeView, revision: Revision) ->
     let known = await_revision(ctx, revision).await;
     // Further commits may follow, so compare with the current committed state.
     let control = &ctx.cluster.control;
-    let applied = running.wait_for(|running| running.has_reached(revision, &control.state()));
+    let applied =
+        running.wait_for(|running| running.has_reached_revision(revision, &control.state()));
     let applied = tokio::time::timeout(apply_timeout(&known), applied).await;
     matches!(applied, Ok(Ok(_)))
 }

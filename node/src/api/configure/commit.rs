@@ -15,13 +15,13 @@ use raft_state::{
 use tracing::Instrument as _;
 use types::Revision;
 
-use super::applied::{await_applied_on_both_nodes, await_revision, processing_allowance};
+use super::applied::{await_applied_on_both_nodes, await_revision, extra_time_for_config_size};
 use super::history::validated_revision;
 use super::impact::commit_impact;
 use super::proposal::CommitProposal;
 use super::session_impact::session_loss_messages;
 use crate::api::Api;
-use crate::api::error::propose_api_error;
+use crate::api::error::proposal_error_to_api_error;
 use crate::api::request::upgrade;
 use crate::configuration::cache::ValidatedConfig;
 use crate::configuration::{devices, restart, running};
@@ -61,7 +61,7 @@ pub(crate) async fn commit_config(
     }
     let (base, replication) = (proposal.base_revision, replicate_span());
     let at_unix_ms = ctx.view.clock.unix_millis();
-    let confirm_by_unix_ms = commit_annotation(ctx, &proposal, &author, at_unix_ms)
+    let confirm_by_unix_ms = store_comment_and_deadline(ctx, &proposal, &author, at_unix_ms)
         .instrument(replication.clone())
         .await?;
     let command = ControlCommand::SetConfig {
@@ -75,7 +75,7 @@ pub(crate) async fn commit_config(
         Ok(ControlOutcome::ConfigSet { revision }) => Ok(CommitConfigReply {
             outcome: "committed".to_owned(),
             revision: revision.0,
-            cut_off: isolated_peer_name(&ctx.view),
+            cut_off: peer_missing_commits(&ctx.view),
             confirm_by_unix_ms,
             ..await_applied_on_both_nodes(ctx, revision, started, reply).await
         }),
@@ -91,7 +91,7 @@ pub(crate) async fn commit_config(
         Err(ProposeError::NoLeader { .. }) if let Some(reason) = quorum_error(&ctx.view) => {
             Err(ApiError::Refused { reason })
         }
-        Err(error) => Err(propose_api_error(&error)),
+        Err(error) => Err(proposal_error_to_api_error(&error)),
     }
 }
 
@@ -174,7 +174,7 @@ pub(crate) fn committed_config_reply(ctx: &NodeView) -> Result<ConfigReply, ApiE
 
 /// Stores the comment and confirmation deadline of `proposal` through Raft, if it has either. Returns the deadline in
 /// Unix milliseconds.
-async fn commit_annotation(
+async fn store_comment_and_deadline(
     ctx: &Api,
     proposal: &CommitProposal,
     author: &str,
@@ -208,12 +208,12 @@ async fn validate_on_peer(
     ctx: &Api,
     proposal: &CommitProposal,
 ) -> Result<Option<String>, ApiError> {
-    let should_validate = !proposal.commit.validate_local && !proposal.is_stale();
+    let should_validate = !proposal.commit.skips_peer_validation && !proposal.is_stale();
     let Some(peer) = ctx.view.identity.peer().filter(|_| should_validate) else {
         return Ok(None);
     };
     let request = Request::ValidateConfig(proposal.text.clone());
-    let timeout = PEER_CHECK_TIMEOUT + processing_allowance(&proposal.text);
+    let timeout = PEER_CHECK_TIMEOUT + extra_time_for_config_size(&proposal.text);
     match ctx.peer.call(request, timeout).await {
         Ok(None::<String>) => Ok(None),
         Ok(Some(objection)) => Err(refused(&format!(
@@ -239,7 +239,11 @@ pub(crate) fn check_config(ctx: &NodeView, text: &str) -> Result<Arc<ValidatedCo
     // Every node of the cluster must appear in the configuration.
     for member in ctx.cluster.control.status().members {
         if member.kind == MemberKind::Node {
-            let located = plan::locate(&checked.valid, &ctx.identity.router, member.name.as_str());
+            let located = plan::find_router_and_node(
+                &checked.valid,
+                &ctx.identity.router,
+                member.name.as_str(),
+            );
             located.map_err(|error| match error {
                 NotConfigured::Node { router, node } => refused(format!(
                     "cluster member {node} is missing from router {router}: to remove the node, run 'tandem cluster \
@@ -280,7 +284,7 @@ fn check_devices(ctx: &NodeView, next: &Valid) -> Result<(), ApiError> {
 }
 
 /// The peer's name, if it is forwarding but receives no committed changes; otherwise `None`.
-fn isolated_peer_name(ctx: &NodeView) -> Option<String> {
+fn peer_missing_commits(ctx: &NodeView) -> Option<String> {
     let verdict = ctx.health.get();
     let peer = ctx.identity.peer()?;
     let reasons = &verdict.assessment.reasons;
@@ -341,7 +345,7 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
 fn config_reply(record: &ConfigRecord, committed: Revision) -> ConfigReply {
     ConfigReply {
         revision: record.revision.0,
-        text: config::secrets::hide(&record.text),
+        text: config::secrets::mask_secrets(&record.text),
         author: record.author.clone(),
         at_unix_ms: Some(record.at_unix_ms),
         committed_revision: committed.0,

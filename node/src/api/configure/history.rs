@@ -14,7 +14,7 @@ use types::Revision;
 use types::access::Caller;
 
 use crate::api::Api;
-use crate::api::error::propose_api_error;
+use crate::api::error::proposal_error_to_api_error;
 use crate::configuration::cache::ConfigCache;
 use crate::process::format::refused;
 use crate::status::NodeView;
@@ -85,7 +85,7 @@ pub(crate) async fn confirm_config(ctx: &Api, by: Caller) -> Result<ConfirmConfi
         confirmed: true,
     };
     let outcome = ctx.view.cluster.control.propose(command).await;
-    let outcome = outcome.map_err(|error| propose_api_error(&error))?;
+    let outcome = outcome.map_err(|error| proposal_error_to_api_error(&error))?;
     if outcome == ControlOutcome::Confirmation(Some(Confirmed)) {
         return Ok(ConfirmConfigReply {
             revision: revision.0,

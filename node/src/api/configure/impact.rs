@@ -34,7 +34,7 @@ pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
         let names = format_names(&interfaces);
         sentences.push(format!("Interfaces: {names} added, removed or changed."));
     }
-    sentences.extend(released_devices_warning(ctx, old, new));
+    sentences.extend(unconfigured_devices_warning(ctx, old, new));
     let routes = [old, new].map(|it| it.static_routes.iter());
     let routes = changed_names(routes, |it| it.prefix.to_string());
     if !routes.is_empty() {
@@ -65,7 +65,7 @@ pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
 /// Returns a warning about the devices that `new` no longer configures, on which Linux re-enables its IP stack.
 ///
 /// All such devices of the peer are listed, because this node cannot see whether they are up.
-fn released_devices_warning(ctx: &NodeView, old: &Router, new: &Router) -> Option<String> {
+fn unconfigured_devices_warning(ctx: &NodeView, old: &Router, new: &Router) -> Option<String> {
     let devices = |node: &Node| -> BTreeSet<String> {
         let ports = node.device_interfaces.iter();
         let ports = ports.filter(|it| it.host_device.is_none());
@@ -143,7 +143,11 @@ fn metric_disk_impact(ctx: &NodeView, old: &Router, new: &Router) -> Option<Stri
     let [(before, _), (after, series)] = [old, new].map(|router| {
         let tiers: Vec<_> = readings
             .iter()
-            .filter_map(|(metric, it)| router.monitoring.tier_of(*metric, &it.series.labels))
+            .filter_map(|(metric, it)| {
+                router
+                    .monitoring
+                    .retention_tier_of(*metric, &it.series.labels)
+            })
             .collect();
         let each = router.monitoring.retention.iter().map(|kept| {
             let series = tiers.iter().filter(|tier| **tier >= kept.tier).count();

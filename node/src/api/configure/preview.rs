@@ -3,7 +3,7 @@
 //! Revisions are read with their secrets hidden, so no reply depends on a stored secret.
 
 use config::edit::{MergeSide, diff, merge};
-use config::secrets::{fill_placeholders, hide};
+use config::secrets::{fill_placeholders, mask_secrets};
 use config::{Candidate, Problem};
 use ops::ApiError;
 use proto::ops::{ConfigProblem, PreviewConfigReply, PreviewConfigRequest};
@@ -27,7 +27,7 @@ pub(crate) fn preview_config(
     let mut reply = PreviewConfigReply {
         base: base.0,
         revision: revision.0,
-        text: request.text.unwrap_or_else(|| hide(&record.text)),
+        text: request.text.unwrap_or_else(|| mask_secrets(&record.text)),
         ..PreviewConfigReply::default()
     };
     if !request.edits.is_empty() {
@@ -53,7 +53,7 @@ pub(crate) fn preview_config(
         let old =
             is_changed.then(|| validated_revision(state, Revision(reply.base), &ctx.config_cache));
         let found = review_config(old.flatten().as_deref(), &valid, Some(&ctx.identity.router));
-        (reply.access, problems) = (found.access_changes, problems.with(found.problems));
+        (reply.access, problems) = (found.access_changes, problems.with_problems(found.problems));
     }
     reply.problems = problems.listed().iter().map(config_problem_row).collect();
     Ok(reply)

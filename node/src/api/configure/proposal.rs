@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use config::Candidate;
 use config::edit::{Change, Conflict, Edit, conflicts, diff};
-use config::secrets::{SECRET_MASK, hide, restore};
+use config::secrets::{SECRET_MASK, mask_secrets, unmask_secrets};
 use ops::{ApiError, CommitParams};
 use proto::ops::{CommitConfigReply, ConfigChange, ConfigCommit, ConfigConflict};
 use raft_state::{Checksum, ControlState};
@@ -53,14 +53,14 @@ impl CommitProposal {
         let sources = [
             !typed.is_empty(),
             !commit.edits.is_empty(),
-            commit.rollback_commits.is_some(),
+            commit.rollback_count.is_some(),
         ];
         if sources.into_iter().filter(|is_taken| *is_taken).count() > 1 {
             return Err(refused(
                 "a commit takes a text, edits or a rollback, but only one of them",
             ));
         }
-        let text = if let Some(back) = commit.rollback_commits {
+        let text = if let Some(back) = commit.rollback_count {
             let earlier = base_revision.0.checked_sub(back.into());
             let earlier = earlier.filter(|it| *it > 0);
             let too_far = || {
@@ -81,12 +81,12 @@ impl CommitProposal {
             // If the base has left the history, use the running configuration: the commit should fail as stale, not for
             // missing secrets.
             let from = known.history().get(base_revision).or(known.config());
-            restore(&typed, from.map_or("", |record| &record.text))
+            unmask_secrets(&typed, from.map_or("", |record| &record.text))
         };
         Ok(Self {
             commit,
             base_revision,
-            text: config::text_to_store(text, known.cluster_version()),
+            text: config::text_for_cluster_version(text, known.cluster_version()),
             committed_state: committed,
             cache,
         })
@@ -250,7 +250,7 @@ fn commits_since(state: &ControlState, base: Revision) -> Vec<ConfigCommit> {
         revision: record.revision.0,
         author: record.author.clone(),
         at_unix_ms: record.at_unix_ms,
-        text_checksum: Checksum::of_bytes(0, hide(&record.text).as_bytes()).to_string(),
+        text_checksum: Checksum::of_bytes(0, mask_secrets(&record.text).as_bytes()).to_string(),
     });
     rows.collect()
 }

@@ -24,9 +24,9 @@ const CAPTURE_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Holds the node's single packet capture and its ID, if one is running.
 #[derive(Clone, Default)]
-pub(crate) struct CaptureSlot(Arc<Mutex<Option<(String, Capture)>>>);
+pub(crate) struct CurrentCapture(Arc<Mutex<Option<(String, Capture)>>>);
 
-impl CaptureSlot {
+impl CurrentCapture {
     pub(super) async fn start(
         &self,
         view: &NodeView,

@@ -39,9 +39,10 @@ impl Handler<DrillRequest> for Api {
             ));
         }
         let guard = lock_role_change(self)?;
-        let switchover = plan_switchover(&self.view, role, false).map_err(without_force_option)?;
+        let switchover =
+            plan_switchover(&self.view, role, false).map_err(needs_force_to_refused)?;
         let status = role.redundancy.status();
-        check_peer_keeps_role(&status).map_err(without_force_option)?;
+        check_peer_keeps_role(&status).map_err(needs_force_to_refused)?;
         let scenario = drill_scenario(&self.view, &request.kind, &status)?;
         let sessions_before = self.view.data_plane.status().counters().sessions;
         let request = drill::DrillRequest {
@@ -132,7 +133,7 @@ fn drill_scenario(
 }
 
 /// Converts `NeedsForce` to `Refused`, because a drill cannot be forced.
-fn without_force_option(error: ApiError) -> ApiError {
+fn needs_force_to_refused(error: ApiError) -> ApiError {
     match error {
         ApiError::NeedsForce { reason } => ApiError::Refused { reason },
         other @ (ApiError::Invalid { .. }

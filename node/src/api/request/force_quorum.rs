@@ -94,7 +94,7 @@ fn check_force_quorum(
         return check_recovery_without_peer(ctx, request);
     };
     let discards_peer_commits =
-        request != QuorumRecovery::Unfreeze && ctx.cluster.control.peer_lost_later_generation();
+        request != QuorumRecovery::Unfreeze && ctx.cluster.control.has_peer_lost_newer_commits();
     if has_quorum(ctx) && !discards_peer_commits {
         return Err(if request == QuorumRecovery::Unfreeze {
             ApiError::refused("this node is not frozen: the control group has a quorum")
@@ -102,10 +102,14 @@ fn check_force_quorum(
             ApiError::refused(raft::ForceQuorumError::HasQuorum)
         });
     }
-    let peer_seen: Vec<_> = view.peer_seen_on.iter().map(Name::as_str).collect();
+    let peer_seen: Vec<_> = view
+        .links_with_peer_contact
+        .iter()
+        .map(Name::as_str)
+        .collect();
     let peer_seen =
         (!peer_seen.is_empty()).then(|| format!("the peer is heard on {}", peer_seen.join(", ")));
-    let majority = commits_at_risk(ctx);
+    let majority = overridden_commits_warning(ctx);
     let is_on = peer_seen.is_some();
     let lost = discards_peer_commits.then(|| {
         "the other node forced a quorum and then lost its store: its commits since then are lost permanently, \
@@ -156,7 +160,7 @@ fn check_recovery_without_peer(
 }
 
 /// A warning about other members' commits that a forced quorum could override, or `None` if there are none.
-fn commits_at_risk(ctx: &NodeView) -> Option<String> {
+fn overridden_commits_warning(ctx: &NodeView) -> Option<String> {
     let majority = unreachable_witness(ctx).map(|witness| {
         format!(
             "the witness ({witness}) does not answer either: it and the other node may still have a quorum, and \

@@ -10,7 +10,7 @@ use types::{Instant, SwitchoverReason};
 
 use super::switchover::{SwitchoverPlan, hand_over, lock_role_change, plan_switchover};
 use crate::api::Api;
-use crate::api::error::{needs_force_error, propose_api_error};
+use crate::api::error::{needs_force_error, proposal_error_to_api_error};
 use crate::roles::switchover::{SwitchoverError, switchover_target};
 use crate::status::NodeView;
 
@@ -164,7 +164,10 @@ fn plan_switchovers(
 /// Returns `NeedsForce` if the peer is in maintenance.
 pub(crate) fn check_peer_not_in_maintenance(ctx: &NodeView) -> Result<(), ApiError> {
     let state = ctx.cluster.control.state();
-    let now = ctx.identity.maintenance_clock.now(&state, ctx.clock);
+    let now = ctx
+        .identity
+        .maintenance_clock
+        .now_unix_ms(&state, ctx.clock);
     if let Some(peer) = ctx.identity.peer()
         && let Some(window) = state.maintenance_windows().active_for(peer.id, now)
     {
@@ -179,7 +182,7 @@ async fn commit_maintenance(ctx: &Api, window: Option<MaintenanceWindow>) -> Res
     let (node, begins) = (ctx.view.identity.id, window.is_some());
     let proposal = ControlCommand::SetMaintenance { node, window };
     let proposal = ctx.view.cluster.control.propose(proposal).await;
-    proposal.map_err(|error| propose_api_error(&error))?;
+    proposal.map_err(|error| proposal_error_to_api_error(&error))?;
     // Wait until the local state has the change, so that the next query shows it.
     let mut committed = ctx.view.cluster.control.watch();
     let now = ctx.view.clock.unix_millis();

@@ -28,7 +28,7 @@ impl Handler<RestartRoutingRequest> for Api {
         tracing::info!(by, "restarting the routing stack on request");
         let _one_waits_already = self.routing_requests.offer(RoutingCommand::Restart);
         Ok(RestartRoutingReply {
-            held: view.learnt.len() as u64,
+            held: view.learned_routes.len() as u64,
             ..RestartRoutingReply::default()
         })
     }

@@ -41,7 +41,7 @@ impl Handler<DeleteSessionsRequest> for Api {
             let local = view.data_plane.flows().delete_sessions(&pending).await;
             let local = local.map_err(data_plane_stopped)?;
             reply.deleted += local.deleted;
-            let mut left = local.replicas;
+            let mut left = local.owned_by_peer;
             left.extend(delete_on_peer(self, &pending, &mut reply).await);
             left.sort_unstable();
             left.dedup();

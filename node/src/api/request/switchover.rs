@@ -144,7 +144,7 @@ pub(crate) async fn hand_over(
 ) -> Result<u64, ApiError> {
     let to = ctx.view.identity.name(switchover.target_node);
     let role = &switchover.role;
-    let outcome = role.hand_over_since(started, cause, SWITCHOVER_TIMEOUT);
+    let outcome = role.release_role_and_wait(started, cause, SWITCHOVER_TIMEOUT);
     let outcome = outcome.await;
     if matches!(outcome, SwitchoverOutcome::Taken(_)) {
         await_current_health(&ctx.view).await;
@@ -220,7 +220,7 @@ pub(crate) fn check_peer_keeps_role(status: &GroupStatus) -> Result<(), ApiError
          role stays there";
         return Err(needs_force_error(reason));
     }
-    if local.reaches_more_than(peer) {
+    if local.has_better_reachability_than(peer) {
         let reason = "the other node does not reach tracked neighbours or lacks a service, and would give the role back: see \
          'tandem show ha'. With --force, the role stays there";
         return Err(needs_force_error(reason));

@@ -3,10 +3,10 @@
 use config::Candidate;
 use ops::{ApiError, CallContext, Handler};
 use proto::ops::{FinalizeUpgradeRequest, ShowUpgradeRequest, UpgradeMember, UpgradeReply};
-use raft::{Control, FinalizeError, MemberBuild, UpgradeStatus};
+use raft::{ControlGroupHandle, FinalizeError, MemberBuild, UpgradeStatus};
 
 use crate::api::Api;
-use crate::api::error::propose_api_error;
+use crate::api::error::proposal_error_to_api_error;
 use crate::process::format::refused;
 use crate::status::{NodeView, Query};
 
@@ -25,7 +25,7 @@ impl Handler<FinalizeUpgradeRequest> for Api {
         match self.view.cluster.control.finalize_upgrade().await {
             Ok(status) => Ok(upgrade_reply(&status)),
             Err(error @ FinalizeError::Blocked(_)) => Err(refused(&error.to_string())),
-            Err(FinalizeError::Propose(error)) => Err(propose_api_error(&error)),
+            Err(FinalizeError::Propose(error)) => Err(proposal_error_to_api_error(&error)),
         }
     }
 }
@@ -50,11 +50,11 @@ fn upgrade_reply(status: &UpgradeStatus) -> UpgradeReply {
 
 /// Refuses a setting that is newer than the cluster version, because an older build could not start with it.
 pub(crate) async fn check_setting_versions(
-    control: &Control,
+    control: &ControlGroupHandle,
     candidate: &Candidate,
 ) -> Result<(), ApiError> {
     let version = control.state().cluster_version();
-    let Some((setting, required)) = candidate.first_newer_setting(version) else {
+    let Some((setting, required)) = candidate.first_setting_newer_than(version) else {
         return Ok(());
     };
     let next = control.upgrade_status().await.next_step();

@@ -72,12 +72,12 @@ fn after_catch_up_any_different_committed_configuration_is_applied() {
             running.is_replaced_by(&elsewhere(commits), true),
             "{commits}"
         );
-        assert!(!running.has_reached(Revision(1), &elsewhere(commits)));
+        assert!(!running.has_reached_revision(Revision(1), &elsewhere(commits)));
     }
     assert!(!running.is_replaced_by(&state_after_forced_quorum(1, 4), true));
     for (revision, has_come) in [(3, true), (4, true), (5, false)] {
         assert_eq!(
-            running.has_reached(Revision(revision), &state_after_forced_quorum(1, 5)),
+            running.has_reached_revision(Revision(revision), &state_after_forced_quorum(1, 5)),
             has_come
         );
     }

@@ -17,7 +17,7 @@ fn peering_config_with(lines: &str, block: &str, path: &str) -> Valid {
 }
 
 fn svr_plan_of(valid: &Valid, router: &str) -> svr::Plan {
-    let (router, node) = locate(valid, router, "a").unwrap();
+    let (router, node) = find_router_and_node(valid, router, "a").unwrap();
     super::super::peers::compile(valid.authority(), router, node)
 }
 
@@ -50,7 +50,7 @@ fn peer_path_takes_timers_vector_and_cost_from_its_neighborhood_or_adjacency() {
             .find(|it| it.peer.as_str().ends_with(peer))
             .unwrap();
         assert_eq!(
-            (path.timers, &path.vector, path.cost),
+            (path.timers, &path.path_label, path.cost),
             (timers, &Some("lte".into()), 42),
             "{block}"
         );
@@ -89,7 +89,8 @@ fn security_policy_signs_with_the_configured_send_key_and_secret() {
         "security sites send-key 2\nsecurity sites encrypt false\nsecurity sites hmac-mode regular",
     );
     let usual = security("y", "security sites send-key 1");
-    let marks = [&plain, &usual].map(|it| (it.keys[0].0, it.encrypts_attributes, it.is_time_based));
+    let marks =
+        [&plain, &usual].map(|it| (it.keys[0].0, it.encrypts_attributes, it.signatures_expire));
     assert_eq!(marks, [(2, false, false), (1, true, true)]);
     let signature = |security: &svr::SecurityPolicy, id| {
         let (_, key) = security.keys.iter().find(|(its, _)| *its == id).unwrap();
@@ -113,7 +114,7 @@ fn service_policy_vectors_sla_limits_and_recovery_timeout_reach_the_plan() {
         P vector lte priority 5
         P vector dsl never true";
     let valid = peering_config_with(&lines.replace("P ", "service-policy resilient "), "", "");
-    let timeout = svr::RecoveryDetection::InactivityBased(Duration::from_secs(17));
+    let timeout = svr::LostSessionDetection::InactivityBased(Duration::from_secs(17));
     assert_eq!(svr_plan_of(&valid, "branch").recovery, timeout);
     let preference = |valid: &Valid| {
         super::super::peers::path_preference(valid.authority(), &valid.authority().services[0], &[])
@@ -126,7 +127,7 @@ fn service_policy_vectors_sla_limits_and_recovery_timeout_reach_the_plan() {
     };
     assert_eq!(preference(&valid).sla, Some(sla));
     assert_eq!(
-        preference(&valid).vector_costs,
+        preference(&valid).path_label_costs,
         [("lte".into(), Some(5)), ("dsl".into(), None)]
     );
     assert_eq!(preference(&peering_config_with("", "", "")).sla, None);
@@ -138,7 +139,7 @@ fn neighborhood_sets_the_local_waypoint_limit_and_the_remote_port_range() {
     let valid = peering_config_with("", "neighborhood internet", leaves);
     let limits = ["branch", "hub"].map(|router| {
         let path = &svr_plan_of(&valid, router).paths[0];
-        (path.max_waypoints, path.responder_ports.clone())
+        (path.max_sessions, path.responder_ports.clone())
     });
     assert_eq!(limits, [(70_000, 16_384..=65_535), (50_000, 2_000..=3_000)]);
 }

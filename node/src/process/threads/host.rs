@@ -22,7 +22,7 @@ impl HostUsage {
     }
 
     fn updated_from_proc(self, stat: &str, memory: &str, status: &str) -> Self {
-        let cpu_ticks = match numbers_after(stat, "cpu ").as_slice() {
+        let cpu_ticks = match numbers_after_label(stat, "cpu ").as_slice() {
             [user, nice, system, idle, iowait, irq, softirq, ..] => Some((
                 idle + iowait,
                 user + nice + system + idle + iowait + irq + softirq,
@@ -32,7 +32,7 @@ impl HostUsage {
         let used = |(free, all): (f64, f64)| {
             (all > 0.0).then(|| (100.0 * (1.0 - free / all)).clamp(0.0, 100.0))
         };
-        let kib = |text, name| numbers_after(text, name).first().copied();
+        let kib = |text, name| numbers_after_label(text, name).first().copied();
         Self {
             cpu_percent: cpu_ticks
                 .zip(self.cpu_ticks)
@@ -47,7 +47,7 @@ impl HostUsage {
 }
 
 /// The numbers that follow `name` in the first line that starts with it.
-pub(crate) fn numbers_after(text: &str, name: &str) -> Vec<f64> {
+pub(crate) fn numbers_after_label(text: &str, name: &str) -> Vec<f64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     let words = line.unwrap_or_default().split_whitespace();
     words.map_while(|word| word.parse().ok()).collect()

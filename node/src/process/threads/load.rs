@@ -34,11 +34,11 @@ impl ProcessorLoad {
         self.average = busy.iter().sum::<f64>() / f64::from(count);
         self.busiest = busy.into_iter().fold(0.0, f64::max);
         self.average_alarm
-            .measure(self.average, limits.session_processing, now);
+            .measure(self.average, limits.average_load_thresholds, now);
         // With a single processor, the alarm on the average already covers it.
         let busiest = if count > 1 { self.busiest } else { 0.0 };
         self.busiest_alarm
-            .measure(busiest, limits.busiest_thread, now);
+            .measure(busiest, limits.busiest_thread_thresholds, now);
     }
 }
 

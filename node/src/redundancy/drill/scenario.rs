@@ -38,7 +38,7 @@ impl DrillScenario {
         let started_at = role.clock.now();
         let outcome = match self {
             Self::Switchover => {
-                role.hand_over_since(started_at, SwitchoverReason::Drill, SWITCHOVER_TIMEOUT)
+                role.release_role_and_wait(started_at, SwitchoverReason::Drill, SWITCHOVER_TIMEOUT)
                     .await
             }
             Self::NodeFailure => simulate_node_failure(role, started_at, to).await?,

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use ha::drift::{DriftMonitor, SuspectSession};
+use ha::drift::{DifferingSession, DriftMonitor};
 use ha::lag::LagMeter;
 use types::Instant;
 
@@ -15,7 +15,7 @@ pub(crate) struct AuditState {
     pub(super) peer_monitor: DriftMonitor,
     /// The pending comparison: the shards whose sessions were listed, the sessions that differed in them, and the time
     /// of the listing.
-    pub(super) pending_listing: Option<(Vec<usize>, Vec<SuspectSession>, Instant)>,
+    pub(super) pending_shard_comparison: Option<(Vec<usize>, Vec<DifferingSession>, Instant)>,
     pub(super) inbound_lag: LagMeter,
     /// Whether this node was active at the last audit, and the generation (lifetime) of the state group then.
     role_and_generation: (bool, u64),
@@ -36,14 +36,14 @@ impl AuditState {
         if self.role_and_generation != (active, generation) {
             self.role_and_generation = (active, generation);
             self.stable_since = now;
-            self.pending_listing = None;
+            self.pending_shard_comparison = None;
         }
     }
 
     /// Ends the pending comparison of listed shards. Those without a `confirmed` difference only had changes in flight,
     /// and are marked as verified.
-    pub(super) fn finish_listing(&mut self, confirmed: &[SuspectSession], now: Instant) {
-        let Some((mut shards, _, at)) = self.pending_listing.take() else {
+    pub(super) fn finish_shard_comparison(&mut self, confirmed: &[DifferingSession], now: Instant) {
+        let Some((mut shards, _, at)) = self.pending_shard_comparison.take() else {
             return;
         };
         shards.retain(|shard| confirmed.iter().all(|suspect| suspect.id.shard() != *shard));

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use ha::drift::{DigestPrecision, DriftMonitor};
-use types::Digest;
+use ha::drift::{DigestConsistency, DriftMonitor};
+use types::SessionTableDigest;
 
 use super::audit_state::AuditState;
 use super::{DriftStatus, PeerStatus, SessionAuditor};
@@ -16,7 +16,7 @@ impl SessionAuditor {
         &self,
         status: &mut DriftStatus,
         audit_state: &mut AuditState,
-        committed: &Digest,
+        committed: &SessionTableDigest,
         generation: u64,
     ) -> bool {
         let peer = self.site.peer();
@@ -29,13 +29,13 @@ impl SessionAuditor {
             return false;
         };
         let known = status.peer.as_ref().map(|peer| peer.received_at);
-        let latest = status_message::latest_if_new(&self.cluster.state, peer.id, known);
+        let latest = status_message::latest_report_if_new(&self.cluster.state, peer.id, known);
         let Some((report, received_at)) = latest else {
             return false;
         };
         let monitor = &mut audit_state.peer_monitor;
-        let precision = DigestPrecision::InFlight;
-        let equality = monitor.sample(committed, &report.installed, precision, received_at);
+        let precision = DigestConsistency::InFlight;
+        let table_equality = monitor.sample(committed, &report.installed, precision, received_at);
         let known = status.peer.as_ref();
         let before = known.and_then(|peer| peer.state_matches);
         let contradicted_at = known.and_then(|peer| peer.mismatch_at);
@@ -56,7 +56,7 @@ impl SessionAuditor {
             peer,
             report: Arc::new(report),
             received_at,
-            equality,
+            table_equality,
             state_matches: same_table,
             mismatch_at: is_contradicted.then_some(received_at).or(contradicted_at),
         });

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use ha::timeline::FIRST_PACKET_TIMEOUT;
-use ha::{Departure, Failover, Timeline};
-use raft::Control;
+use ha::{ActiveRoleExit, Failover, Timeline};
+use raft::ControlGroupHandle;
 use raft_state::{ControlCommand, ControlOutcome, RoleChange, RoleChanges, TakeoverPhases};
 use runtime::actor::Event;
 use runtime::{Actor, Clock, watch};
@@ -22,7 +22,7 @@ const HISTORY_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct RoleRecorder {
     pub(crate) node: NodeId,
     pub(crate) group: Name,
-    pub(crate) control: Control,
+    pub(crate) control: ControlGroupHandle,
     pub(crate) clock: Clock,
     /// The epoch in which this node is active; `None` on standby.
     pub(crate) active_epoch: watch::Receiver<Option<Epoch>>,
@@ -100,7 +100,7 @@ impl RoleRecorder {
             .failovers()
             .partition(|it| is_timeline_complete(it, now));
         let takeovers = complete.into_iter().map(|it| self.takeover_record(it));
-        let departures = timeline.departures().map(|it| self.departure_record(it));
+        let departures = timeline.role_exits().map(|it| self.departure_record(it));
         let mut missing: Vec<_> = takeovers.chain(departures).collect();
         let state = self.control.state();
         missing.retain(|change| !state.role_changes().is_recorded_or_expired(change));
@@ -137,7 +137,7 @@ impl RoleRecorder {
         }
     }
 
-    fn departure_record(&self, departure: &Departure) -> RoleChange {
+    fn departure_record(&self, departure: &ActiveRoleExit) -> RoleChange {
         RoleChange {
             group: self.group.clone(),
             epoch: departure.epoch,

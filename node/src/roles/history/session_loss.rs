@@ -120,7 +120,9 @@ impl SessionLossMonitor {
             epoch: measurement.epoch,
             clock_ahead_us: measurement.clock_ahead_us,
             lost_sessions: LostSessions {
-                not_replicated: now.orphans.saturating_sub(before.orphans),
+                not_replicated: now
+                    .tcp_without_session
+                    .saturating_sub(before.tcp_without_session),
                 table_full: lacking.min(now.install_failures),
                 port_collision: now.nat_collisions.saturating_sub(before.nat_collisions),
             },

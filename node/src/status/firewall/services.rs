@@ -105,7 +105,7 @@ impl ServiceMatch<'_> {
             FirewallEntry {
                 action: action_text(rule.allows).to_owned(),
                 source: source.unwrap_or_else(|| "any".to_owned()),
-                hits: Some(hits.of_rule(rule)),
+                hits: Some(hits.rule_hits(rule)),
                 options: Vec::from_iter(is_default.then(|| "default".to_owned())),
                 ..common.clone()
             }

@@ -15,7 +15,7 @@ use types::Instant;
 use super::ports::PortSampler;
 use super::sensors;
 use crate::process::format::count_to_f64;
-use crate::process::threads::{TICKS_PER_SECOND, numbers_after};
+use crate::process::threads::{TICKS_PER_SECOND, numbers_after_label};
 use crate::status::NodeView;
 use crate::status::ha::answer_ha;
 
@@ -76,7 +76,7 @@ pub(super) fn read_or_empty(path: &str) -> String {
 }
 
 fn first_number_after(text: &str, name: &str) -> Option<f64> {
-    numbers_after(text, name).first().copied()
+    numbers_after_label(text, name).first().copied()
 }
 
 /// System-wide memory, CPU, paging and socket metrics. `file` returns the content of a path below `/proc`.
@@ -85,7 +85,7 @@ fn system_measures(file: impl Fn(&str) -> String) -> Vec<Measurement> {
     let uptime = first_number_after(&file("uptime"), "");
     all.extend(uptime.map(|it| kinds::SYSTEM_UPTIME.measurement(&[], it)));
     if let [user, nice, system, idle, iowait, irq, softirq, steal, ..] =
-        *numbers_after(&file("stat"), "cpu ")
+        *numbers_after_label(&file("stat"), "cpu ")
     {
         #[rustfmt::skip]
         let modes = [

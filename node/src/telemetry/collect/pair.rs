@@ -16,8 +16,11 @@ const VRRP_STATES: &[&str] = &["initialize", "backup", "active"];
 
 pub(super) fn ha_measures(ctx: &NodeView) -> Vec<Measurement> {
     let judgement = ctx.health.get().verdict_report.clone();
-    let mut all =
-        kinds::VERDICT.one_hot(&[], ("state", VERDICT_LABELS), judgement.verdict.as_str());
+    let mut all = kinds::VERDICT.one_hot_measurements(
+        &[],
+        ("state", VERDICT_LABELS),
+        judgement.verdict.as_str(),
+    );
     let passes = |check: Check| judgement.failed.iter().all(|it| it.check != check);
     let checks = Check::ALL.map(|it| (it.as_str(), u64::from(passes(it))));
     all.extend(kinds::READINESS.by_attribute(&[], "check", checks));
@@ -69,7 +72,11 @@ fn raft_measures(ctx: &NodeView) -> Vec<Measurement> {
             ("success", stats.proposals),
             ("failure", stats.failed_proposals),
         ];
-        all.extend(kinds::RAFT_ROLE.one_hot(&group, ("role", &["leader", "follower"]), role));
+        all.extend(kinds::RAFT_ROLE.one_hot_measurements(
+            &group,
+            ("role", &["leader", "follower"]),
+            role,
+        ));
         all.extend(kinds::RAFT_PROPOSALS.by_attribute(&group, "outcome", outcomes));
         all.push(kinds::RAFT_COMMIT.measurement(&group, stats.latency_histogram));
     }
@@ -80,7 +87,7 @@ fn ha_link_measures(link: &LinkStatus) -> Vec<Measurement> {
     let named = [("link", link.name.as_str())];
     let bytes = forwarding::byte_counts_by_address(link.local.ip());
     let mut all = bytes.map_or_else(Vec::new, |it| kinds::LINK_IO.by_direction(&named, it));
-    all.push(kinds::LINK_RTT.measurement(&named, link.round_trips));
+    all.push(kinds::LINK_RTT.measurement(&named, link.rtt_histogram));
     all
 }
 
@@ -116,7 +123,11 @@ fn virtual_router_measures(interface: &str, it: &MemberStatus) -> Vec<Measuremen
         kinds::VRRP_TRANSITIONS.measurement(&[router.as_slice(), &labels].concat(), *count)
     });
     [
-        kinds::VRRP_STATE.one_hot(router, ("state", VRRP_STATES), &it.state.to_string()),
+        kinds::VRRP_STATE.one_hot_measurements(
+            router,
+            ("state", VRRP_STATES),
+            &it.state.to_string(),
+        ),
         steps.collect(),
         vec![kinds::VRRP_PRIORITY.measurement(router, u64::from(it.priority))],
         kinds::VRRP_ADVERTISEMENTS.by_direction(router, [it.adverts_received, it.adverts_sent]),

@@ -11,7 +11,7 @@ use super::INTERFACE_KEY;
 use super::machine::read_or_empty;
 use super::sensors::hw_status_measures;
 use crate::process::format::count_to_f64;
-use crate::process::threads::numbers_after;
+use crate::process::threads::numbers_after_label;
 
 /// Each device's received and sent byte counters at the last poll, and the time of that poll.
 #[derive(Debug, Default)]
@@ -66,7 +66,7 @@ fn parse_device_errors(table: &str, device: &str) -> Option<[f64; 2]> {
     let name = format!("{device}:");
     let mut lines = table.lines().map(str::trim_start);
     let line = lines.find(|it| it.starts_with(&name))?;
-    let figures = numbers_after(line, &name);
+    let figures = numbers_after_label(line, &name);
     Some([*figures.get(2)?, *figures.get(10)?])
 }
 

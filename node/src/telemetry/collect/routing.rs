@@ -30,7 +30,7 @@ pub(super) fn routing_measures(ctx: &NodeView) -> Vec<Measurement> {
     };
     let mut all = vec![
         kinds::FIB_PROGRAMMING_TIME.measurement(&[], updates.fib_latencies),
-        kinds::RIB_CONVERGENCE_TIME.measurement(&[], updates.hold_durations),
+        kinds::RIB_CONVERGENCE_TIME.measurement(&[], updates.stale_route_hold_durations),
         kinds::GRACEFUL_RESTART_TIME.measurement(&[], updates.restart_durations),
         kinds::GRACEFUL_RESTARTS.measurement(&[], restarts),
     ];
@@ -60,7 +60,7 @@ fn peer_path_measures(snapshot: &PathSnapshot) -> Vec<Measurement> {
 fn bgp_measures(neighbor: &BgpNeighbor) -> Vec<Measurement> {
     let peer = &[("network.peer.address", neighbor.address.as_str())];
     let state = normalize_state(&neighbor.state);
-    let mut all = kinds::BGP_STATE.one_hot(peer, ("state", BGP_STATES), state);
+    let mut all = kinds::BGP_STATE.one_hot_measurements(peer, ("state", BGP_STATES), state);
     let prefixes = [neighbor.prefixes_accepted, neighbor.prefixes_sent];
     all.extend(kinds::BGP_PREFIXES.by_direction(peer, prefixes));
     let uptime_s = neighbor.uptime_ms.map(|ms| count_to_f64(ms) / 1e3);
@@ -75,7 +75,7 @@ fn ospf_measures(neighbor: &OspfNeighbor) -> Vec<Measurement> {
         ("tandem.ospf.version", &neighbor.version.to_string()),
     ];
     let state = normalize_state(&neighbor.state);
-    kinds::OSPF_STATE.one_hot(&attributes, ("state", OSPF_STATES), state)
+    kinds::OSPF_STATE.one_hot_measurements(&attributes, ("state", OSPF_STATES), state)
 }
 
 /// Strips FRR's suffix from a state such as `Full/DR` or `Idle (Admin)`, and unifies the two OSPF daemons' spellings of

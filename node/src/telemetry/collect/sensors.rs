@@ -15,7 +15,7 @@ pub(super) fn read_sensors(class: &Path) -> Vec<Measurement> {
 
 /// The `hw.status` metric, one-hot encoded for `state`.
 pub(super) fn hw_status_measures(named: &[(&'static str, &str)], state: &str) -> Vec<Measurement> {
-    kinds::HW_STATUS.one_hot(named, ("hw.state", &["ok", "degraded", "failed"]), state)
+    kinds::HW_STATUS.one_hot_measurements(named, ("hw.state", &["ok", "degraded", "failed"]), state)
 }
 
 fn directory_entries(directory: &Path) -> Vec<PathBuf> {

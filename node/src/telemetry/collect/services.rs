@@ -107,7 +107,7 @@ pub(in crate::telemetry) fn register_zero_series(ctx: &Telemetry) {
 /// The `outcome` label of a WebSocket recovery, using the metric catalogue's name where it defines one.
 pub(in crate::telemetry) fn recovery_outcome(attempt: &RecoveryAttempt) -> String {
     match attempt.outcome {
-        Ok(_) if attempt.has_moved => "ok_peer".to_owned(),
+        Ok(_) if attempt.moved_from_peer => "ok_peer".to_owned(),
         Ok(_) => "ok".to_owned(),
         Err("API_KEY_VERIFICATION_FAILED") => "key".to_owned(),
         Err(code) => code.trim_start_matches("RECOVERY_").to_ascii_lowercase(),

@@ -49,7 +49,7 @@ pub(super) fn session_measures(ctx: &NodeView) -> Vec<Measurement> {
         kinds::SESSION_DURATION.measurement(&[], merged_histogram(ctx, SessionStats::lifetimes)),
     ];
     let errors = [
-        ("session_not_found", counts.orphans),
+        ("session_not_found", counts.tcp_without_session),
         ("no_room", counts.install_failures),
         ("port_collision", counts.nat_collisions),
     ];

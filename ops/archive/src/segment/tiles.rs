@@ -12,7 +12,7 @@ use std::io::{self, Write as _};
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 
-use metrics::cell_bytes;
+use metrics::cell_size_bytes;
 
 use super::{FRAME_HEADER_LEN, Segment, TILED_MAGIC, segment_header, to_u64};
 
@@ -120,7 +120,7 @@ impl TiledLayout {
         Self {
             frame_count,
             series_count: segment.ids.len(),
-            cell_len: cell_bytes(segment.tier),
+            cell_len: cell_size_bytes(segment.tier),
         }
     }
 

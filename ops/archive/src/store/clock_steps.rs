@@ -27,7 +27,7 @@ impl HistoryStore {
     }
 
     /// Discards the frames that end after `now`, if the clock was set back into a recent gap between samples.
-    pub fn discard_future(&mut self, now: u64, tiers: &[Retention]) -> io::Result<()> {
+    pub fn discard_future_frames(&mut self, now: u64, tiers: &[Retention]) -> io::Result<()> {
         let has_now = |gap: Range<u64>| (gap.start..gap.end - MIN_GAP_S).contains(&now);
         if !self.recent_gaps().any(has_now) {
             return Ok(());
@@ -91,7 +91,7 @@ mod tests {
             value: 1_u16.into(),
         }];
         for now in (1..=minutes).map(|it| start + it * 60) {
-            store.discard_future(now, &tiers).unwrap();
+            store.discard_future_frames(now, &tiers).unwrap();
             let sample = Sampler::default().sample(now, 60, &readings);
             let _refused_in_the_past =
                 store.record(&sample, std::iter::once(&series), &tiers, |_| Tier::Long);

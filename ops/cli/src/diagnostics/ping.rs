@@ -13,7 +13,7 @@ use crate::view::{ping_heading, ping_lines, ping_summary};
 
 /// The approximate duration of one ping API call, in milliseconds. A long ping is split into several, so that it prints
 /// while it runs.
-const CALL_DURATION_MS: u32 = 4000;
+const PING_API_CALL_DURATION_MS: u32 = 4000;
 
 #[derive(Clone, Copy)]
 pub(super) enum PingSource<'a> {
@@ -27,7 +27,7 @@ pub(super) async fn run_ping(
     sender: PingSource<'_>,
     output: OutputMode,
 ) -> Result<CommandResult, Failure> {
-    let per_call = (CALL_DURATION_MS / echo.interval.max(1)).clamp(1, 100);
+    let per_call = (PING_API_CALL_DURATION_MS / echo.interval.max(1)).clamp(1, 100);
     let mut total = send_pings(client, echo, sender, echo.count.min(per_call)).await?;
     let mut text = ping_heading(&total) + &ping_lines(0, &total.probes);
     let mut sent = per_call;

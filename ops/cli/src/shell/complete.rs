@@ -38,7 +38,10 @@ pub(super) struct CompletionContext {
 
 impl Shell {
     pub(super) fn completion_context(&self) -> CompletionContext {
-        let kept = self.draft.as_ref().filter(|draft| self.must_keep(draft));
+        let kept = self
+            .draft
+            .as_ref()
+            .filter(|draft| self.is_draft_in_use(draft));
         CompletionContext {
             socket: self.socket.clone(),
             current_block: self.block_stack.last().cloned(),
@@ -281,7 +284,7 @@ fn child_completions(path: &Path) -> Vec<Completion> {
 }
 
 /// The keywords and configured names that are valid values of a firewall condition or set member.
-fn term_values(kind: TermKind, tree: &Candidate) -> Vec<String> {
+fn firewall_condition_values(kind: TermKind, tree: &Candidate) -> Vec<String> {
     let list = kind.referenced_list();
     let mut all = list.map(|it| tree.entry_names(it)).unwrap_or_default();
     all.extend(kind.keywords().into_iter().map(str::to_owned));
@@ -304,7 +307,9 @@ fn add_leaf_values(mut offers: Vec<Completion>, leaf: &Leaf, tree: &Candidate) -
         Kind::NumberOr { words, .. } => with_help(words.iter().copied(), ""),
         Kind::Only(word) => with_help([word], ""),
         Kind::Reference(list) => with_help(tree.entry_names(list), ""),
-        Kind::Condition(kind) | Kind::Member(kind) => with_help(term_values(kind, tree), ""),
+        Kind::Condition(kind) | Kind::Member(kind) => {
+            with_help(firewall_condition_values(kind, tree), "")
+        }
         Kind::Metric => Metric::all()
             .map(|it| (it.id(), it.info.help.to_owned()))
             .collect(),

@@ -5,7 +5,7 @@ use std::path::Path;
 use config::Candidate;
 use config::edit::{Conflict, Edit, MergeSide, diff, merge};
 use config::schema::Leaf;
-use config::secrets::{SECRET_MASK, restore};
+use config::secrets::{SECRET_MASK, unmask_secrets};
 use proto::ops::{CompareConfigRequest, PreviewConfigRequest, ShowConfigCommittedRequest};
 use serde_json::json;
 
@@ -13,8 +13,8 @@ use super::{LineResult, Shell, command_error, success_message};
 use crate::args::{CommitOptions, ConfigureCommand, RequestOptions, RowLimit};
 use crate::client::Client;
 use crate::configure::{
-    append_access_changes, base_request, commit_output, configure, node_only_warnings,
-    preview_access, send_commit, validation_failure_output,
+    additional_commit_warnings, append_access_changes, commit_output, commit_request_from_options,
+    configure, preview_access, send_commit, validation_failure_output,
 };
 use crate::failure::Failure;
 use crate::regular_file::{is_json, read_configuration};
@@ -115,12 +115,15 @@ impl Draft {
 
 impl Shell {
     /// Whether `draft` is modified or being edited, so that it must not be fetched again with other users' commits.
-    pub(super) fn must_keep(&self, draft: &Draft) -> bool {
+    pub(super) fn is_draft_in_use(&self, draft: &Draft) -> bool {
         draft.is_modified() || !self.block_stack.is_empty()
     }
 
     pub(super) async fn draft(&mut self) -> Result<&mut Draft, Failure> {
-        let kept = self.draft.take().filter(|draft| self.must_keep(draft));
+        let kept = self
+            .draft
+            .take()
+            .filter(|draft| self.is_draft_in_use(draft));
         let draft = match kept {
             Some(draft) => draft,
             None => Draft::fetch(&self.socket).await?,
@@ -136,7 +139,7 @@ impl Shell {
             );
         }
         let text = config::render(&draft.candidate);
-        let checked = draft.candidate.with_placeholders().validate();
+        let checked = draft.candidate.with_dummy_secrets().validate();
         let problems = checked
             .as_ref()
             .map_or_else(Vec::as_slice, config::Valid::warnings);
@@ -151,7 +154,7 @@ impl Shell {
             let json = how.options.json;
             return Ok(validation_failure_output(name, &problems, json)?);
         }
-        let mut request = base_request(&how);
+        let mut request = commit_request_from_options(&how);
         (request.text, request.base) = (text, Some(draft.base));
         let reply = send_commit(request, &how).await?;
         let stale_hint = "Your changes are kept: run 'update' to merge them";
@@ -165,9 +168,9 @@ impl Shell {
             };
         }
         if problems.warning_count() > 0 {
-            done.page.err += &validate::text_report(name, true, &problems);
+            done.output.err += &validate::text_report(name, true, &problems);
         }
-        done.page.err += &node_only_warnings(&reply, problems.listed());
+        done.output.err += &additional_commit_warnings(&reply, problems.listed());
         Ok(done)
     }
 
@@ -263,7 +266,7 @@ impl Shell {
     pub(super) async fn import(&mut self, file: &Path) -> LineResult {
         // The file may be an export of this candidate, so restore the secrets that are not committed yet.
         let typed = config::render(&self.draft().await?.candidate);
-        let tree = config::parse(&restore(&read_configuration(file)?, &typed));
+        let tree = config::parse(&unmask_secrets(&read_configuration(file)?, &typed));
         let tree = tree.map_err(|problems| {
             command_error(validate::text_report(file, false, &problems.into()).trim_end())
         })?;

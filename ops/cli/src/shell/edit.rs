@@ -81,8 +81,9 @@ impl Shell {
             PathEnd::List(list, _) => {
                 let entries = tree.keys(&path, list).into_iter();
                 let entries = entries.map(|keys| [vec![list.name.to_owned()], keys].concat());
-                let render =
-                    |words: Vec<String>| tree.render_at(&path.follow(&words).ok()?.path).ok();
+                let render = |words: Vec<String>| {
+                    tree.render_at(&path.resolve_words(&words).ok()?.path).ok()
+                };
                 success_message(entries.filter_map(render).collect::<String>())
             }
         }
@@ -141,7 +142,7 @@ impl Shell {
             }
             PathEnd::Block | PathEnd::List(..) => {
                 self.apply(&Edit::Create(path.clone())).await?;
-                self.block_stack.push(path.without_values());
+                self.block_stack.push(path.without_key_suffixes());
                 success_message("")
             }
         }
@@ -211,7 +212,7 @@ impl Shell {
         let found = self.resolve_operand(words)?;
         expect_block(&found, words)?;
         let candidate = &mut self.draft().await?.candidate;
-        let typed = candidate.override_generated(&found.path);
+        let typed = candidate.make_adjacencies_explicit(&found.path);
         if typed.is_empty() {
             return Err(command_error(NOTHING_GENERATED_MSG));
         }
@@ -252,13 +253,13 @@ impl Shell {
 /// The position keywords of the `move` command.
 pub(super) const MOVE_POSITIONS: [&str; 4] = ["first", "last", "before", "after"];
 
-/// Applies [`Path::follow`] to `words[first..]`. Word indices in the result are relative to all of `words`.
+/// Applies [`Path::resolve_words`] to `words[first..]`. Word indices in the result are relative to all of `words`.
 pub(super) fn resolve_path(
     from: &Path,
     words: &[String],
     first: usize,
 ) -> Result<ResolvedPath, PathError> {
-    match from.follow(words.get(first..).unwrap_or_default()) {
+    match from.resolve_words(words.get(first..).unwrap_or_default()) {
         Ok(resolved) => Ok(ResolvedPath {
             tokens_used: resolved.tokens_used + first,
             ..resolved

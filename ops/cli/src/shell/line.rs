@@ -171,13 +171,13 @@ impl ShellLine {
     /// Applies the line's pipes to the output in `done`.
     pub(super) fn apply_pipes(&self, mut done: CommandResult) -> LineResult {
         // The shell's own messages are plain text, so wrap them in a JSON object.
-        if self.wants_json() && !done.page.out.starts_with('{') {
-            done.page.out = format!("{}\n", json!({ "text": done.page.out.trim_end() }));
+        if self.wants_json() && !done.output.out.starts_with('{') {
+            done.output.out = format!("{}\n", json!({ "text": done.output.out.trim_end() }));
         }
         for pipe in &self.pipes {
-            let text = &done.page.out;
+            let text = &done.output.out;
             let lines = || text.split_inclusive('\n');
-            done.page.out = match pipe {
+            done.output.out = match pipe {
                 OutputPipe::Filter(pattern, wanted) => lines()
                     .filter(|line| pattern.is_match(line.trim_end()) == *wanted)
                     .collect(),

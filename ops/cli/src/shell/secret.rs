@@ -45,7 +45,7 @@ fn access_path(list: &str, name: &str) -> Result<Path, LineError> {
         token_index: 2,
         ..it
     };
-    Ok(Path::default().follow(&words).map_err(at_name)?.path)
+    Ok(Path::default().resolve_words(&words).map_err(at_name)?.path)
 }
 
 /// Prompts for a line without echo. If standard input is not a terminal, reads its next line.

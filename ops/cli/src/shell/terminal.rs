@@ -62,9 +62,9 @@ async fn execute_and_print(shell: &mut Shell, text: &str) -> Result<(), Failure>
     let line = ShellLine::parse(text).unwrap_or_default();
     let done = shell.execute(text).await;
     if line.uses_pager() {
-        return print_paged(&done.page);
+        return print_paged(&done.output);
     }
-    print_output(&done.page)?;
+    print_output(&done.output)?;
     let pause = line.repeat_interval();
     match pause.filter(|_| done.exit != super::EXIT_USAGE) {
         Some(pause) => repeat_line(shell, text, pause).await,
@@ -80,7 +80,7 @@ pub(super) async fn repeat_line(
 ) -> Result<(), Failure> {
     loop {
         tokio::time::sleep(pause).await;
-        let page = shell.execute(text).await.page;
+        let page = shell.execute(text).await.output;
         if io::stdout().is_terminal() {
             clear_screen()?;
         }

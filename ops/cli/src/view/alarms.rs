@@ -11,8 +11,8 @@ const MESSAGE_WIDTH: usize = 64;
 
 pub(crate) fn alarms_table(reply: &AlarmsReply, options: ViewOptions) -> String {
     let row = |it: &Alarm| {
-        let seen = surround("\nacknowledged by ", it.acknowledged_by.as_ref(), "");
-        let cause = surround("caused by ", it.caused_by.as_ref(), ": ");
+        let seen = affixed_or_empty("\nacknowledged by ", it.acknowledged_by.as_ref(), "");
+        let cause = affixed_or_empty("caused by ", it.caused_by.as_ref(), ": ");
         let cells = [
             &it.id,
             &format_timestamp(it.at_unix_ms),
@@ -67,8 +67,8 @@ pub(crate) fn alarm_details(reply: &AlarmsReply, _: ViewOptions) -> String {
 
 pub(crate) fn events_table(reply: &EventsReply, _: ViewOptions) -> String {
     let message = |it: &Event| {
-        let change = surround("", it.change.as_ref(), ": ").to_uppercase();
-        let by = surround("", it.by.as_ref(), ": ");
+        let change = affixed_or_empty("", it.change.as_ref(), ": ").to_uppercase();
+        let by = affixed_or_empty("", it.by.as_ref(), ": ");
         wrap_message(&format!("{by}{change}{}", it.message))
     };
     let table = TableBuilder::new(&reply.events)
@@ -82,7 +82,8 @@ pub(crate) fn events_table(reply: &EventsReply, _: ViewOptions) -> String {
 }
 
 pub(crate) fn alarm_events_table(reply: &EventsReply, _: ViewOptions) -> String {
-    let message = |it: &Event| wrap_message(&it.message) + &surround("\nby ", it.by.as_ref(), "");
+    let message =
+        |it: &Event| wrap_message(&it.message) + &affixed_or_empty("\nby ", it.by.as_ref(), "");
     let table = TableBuilder::new(&reply.events)
         .column("Router", |_| &reply.router)
         .column("Node", |it| &it.node)
@@ -97,7 +98,7 @@ pub(crate) fn alarm_events_table(reply: &EventsReply, _: ViewOptions) -> String 
 }
 
 /// Returns `text` between `prefix` and `suffix`, or an empty string if `text` is `None`.
-fn surround(prefix: &str, text: Option<&String>, suffix: &str) -> String {
+fn affixed_or_empty(prefix: &str, text: Option<&String>, suffix: &str) -> String {
     text.map_or_else(String::new, |text| format!("{prefix}{text}{suffix}"))
 }
 

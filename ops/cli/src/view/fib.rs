@@ -25,7 +25,9 @@ impl View for RibReply {
             (&one.prefix, &one.origin, one.distance) == (&next.prefix, &next.origin, next.distance)
         };
         let shown = self.routes.chunk_by(is_one).count();
-        routes_table(&self.routes) + &truncation_note(shown, self.total) + remote_stack_note(self)
+        routes_table(&self.routes)
+            + &truncation_note(shown, self.total)
+            + routing_on_peer_note(self)
     }
 }
 
@@ -36,10 +38,10 @@ pub(crate) fn rib_summary(reply: &RibReply, options: ViewOptions) -> String {
         .column("Routes", |it| it.routes)
         .column("FIB", |it| it.in_fib)
         .column("Stale", |it| it.stale);
-    table.render(options.rows) + remote_stack_note(reply)
+    table.render(options.rows) + routing_on_peer_note(reply)
 }
 
-const fn remote_stack_note(reply: &RibReply) -> &'static str {
+const fn routing_on_peer_note(reply: &RibReply) -> &'static str {
     if reply.is_elsewhere {
         "The routing stack runs on the active node; 'tandem show fib' shows this node's copy of the learnt routes.\n"
     } else {

@@ -88,7 +88,7 @@ fn nodes_table(reply: &HaReply) -> String {
         reply.node.clone(),
         reply.role.clone(),
         reply.epoch.clone(),
-        groups_led_by(reply.leaders.as_ref(), &reply.node),
+        raft_groups_led_by(reply.leaders.as_ref(), &reply.node),
         reply.config_revision.to_string(),
         format_duration_ms(reply.session_lag_ms),
         UNKNOWN_CELL.to_owned(),
@@ -107,7 +107,7 @@ fn peer_row(reply: &HaReply, peer: &HaPeer) -> [String; 10] {
         peer.name.clone(),
         or_unknown(peer.role.as_ref()),
         or_unknown(peer.epoch.as_ref()),
-        groups_led_by(reply.leaders.as_ref(), &peer.name),
+        raft_groups_led_by(reply.leaders.as_ref(), &peer.name),
         or_unknown(peer.config_revision),
         or_unknown(peer.session_lag_ms.map(format_duration_ms)),
         peer.last_heard_ms
@@ -117,7 +117,7 @@ fn peer_row(reply: &HaReply, peer: &HaPeer) -> [String; 10] {
     ]
 }
 
-fn groups_led_by(leaders: Option<&Leaders>, node: &str) -> String {
+fn raft_groups_led_by(leaders: Option<&Leaders>, node: &str) -> String {
     let Some(leaders) = leaders else {
         return UNKNOWN_CELL.to_owned();
     };

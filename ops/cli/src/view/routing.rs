@@ -78,7 +78,7 @@ pub(crate) fn bgp_summary(reply: &RoutingReply, options: ViewOptions) -> String 
         .optional("Last Reset", |it| {
             it.last_reset.as_ref().filter(|_| it.uptime_ms.is_none())
         });
-    table_if_local(reply, table.render(options.rows))
+    table_if_routing_runs_here(reply, table.render(options.rows))
 }
 
 /// Renders `show ospf neighbors`: one row per OSPF neighbor.
@@ -88,10 +88,10 @@ pub(crate) fn ospf_neighbors(reply: &RoutingReply, options: ViewOptions) -> Stri
         .column("Protocol", |it| format!("ospfv{}", it.version))
         .column("Interface", |it| &it.interface)
         .column("State", |it| &it.state);
-    table_if_local(reply, table.render(options.rows))
+    table_if_routing_runs_here(reply, table.render(options.rows))
 }
 
-fn table_if_local(reply: &RoutingReply, table: String) -> String {
+fn table_if_routing_runs_here(reply: &RoutingReply, table: String) -> String {
     if reply.is_here && reply.troubles.is_empty() {
         table
     } else if reply.is_here {

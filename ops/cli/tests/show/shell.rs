@@ -232,10 +232,10 @@ async fn every_command_has_an_output_snapshot_and_an_example_that_gives_json() {
         assert!(
             // The sample node rejects some requests.
             (done.exit == 0 || done.exit != 2 && words.starts_with("request"))
-                && done.page.out.starts_with('{'),
+                && done.output.out.starts_with('{'),
             "{line}: {done:?}"
         );
-        for object in done.page.out.lines() {
+        for object in done.output.out.lines() {
             let object: serde_json::Value = serde_json::from_str(object).unwrap();
             assert!(
                 object.get("text").is_none() || words == "show config",
@@ -422,7 +422,7 @@ async fn assert_transcript(name: &str, lines: &str) {
         let prompt = shell.prompt();
         let (user, place) = prompt.split_once('@').unwrap();
         let done = shell.execute(&line.replace("FOLDER", &directory)).await;
-        let pages = [done.page.out, done.page.err].concat();
+        let pages = [done.output.out, done.output.err].concat();
         let pages = pages
             .split_inclusive('\n')
             .filter(|line| !line.starts_with("Completed in"));

@@ -6,13 +6,13 @@ use import::{Import, NoteKind};
 pub fn ssr(data: &[u8]) {
     import::ssr(&String::from_utf8_lossy(data))
         .iter()
-        .for_each(check_import);
+        .for_each(assert_import_invariants);
 }
 
 /// Fuzzes the keepalived importer with `data`, and checks that its output permits no traffic.
 pub fn keepalived(data: &[u8]) {
     if let Ok(import) = import::keepalived(&String::from_utf8_lossy(data)) {
-        check_import(&import);
+        assert_import_invariants(&import);
         assert!(
             !import
                 .configuration
@@ -24,7 +24,7 @@ pub fn keepalived(data: &[u8]) {
 
 /// Asserts that the imported configuration is valid unless a note asks for a value, and that the notes are safe to
 /// print.
-fn check_import(import: &Import) {
+fn assert_import_invariants(import: &Import) {
     let has_todo = import
         .notes
         .iter()

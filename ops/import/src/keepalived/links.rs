@@ -71,18 +71,18 @@ pub(super) fn parse_prefix(text: &str) -> Option<IpNet> {
     text.parse().ok().or_else(host)
 }
 
-fn dev_option(entry: &Statement) -> Option<&str> {
+fn device_name_of(entry: &Statement) -> Option<&str> {
     entry.words().skip_while(|it| *it != "dev").nth(1)
 }
 
 /// Removes the virtual addresses from `source`, and returns them grouped by Linux interface.
-pub(super) fn take_links(source: &mut Statement, report: &mut Report) -> Links {
+pub(super) fn take_addresses_by_link(source: &mut Statement, report: &mut Report) -> Links {
     let mut links = Links::new();
     for (position, instance) in source.find_all_mut("vrrp_instance").into_iter().enumerate() {
         let lists = ["virtual_ipaddress", "virtual_ipaddress_excluded"]
             .map(|name| instance.take_if(name, |it| it.is_block));
         for entry in lists.iter().flatten().flat_map(|it| &it.body) {
-            let device = dev_option(entry).or(instance.child_value("interface"));
+            let device = device_name_of(entry).or(instance.child_value("interface"));
             let Some((address, linux)) = parse_prefix(&entry.name).zip(device) else {
                 let message = "it is not a literal address on a named interface";
                 report.add_note(NoteKind::Dropped, entry, message);
@@ -93,7 +93,7 @@ pub(super) fn take_links(source: &mut Statement, report: &mut Report) -> Links {
                 report.add_note(NoteKind::Dropped, entry, message);
                 continue;
             }
-            if entry.args.len() > dev_option(entry).map_or(0, |_| 2) {
+            if entry.args.len() > device_name_of(entry).map_or(0, |_| 2) {
                 let message = "options other than 'dev' are not carried over";
                 report.add_note(NoteKind::Changed, entry, message);
             }
@@ -105,7 +105,7 @@ pub(super) fn take_links(source: &mut Statement, report: &mut Report) -> Links {
     let lists = source.find_all("static_ipaddress");
     let overlap = |a: IpNet, b: IpNet| a.contains(&b.addr()) || b.contains(&a.addr());
     for entry in lists.into_iter().flat_map(|it| &it.body) {
-        if let Some(link) = dev_option(entry).and_then(|it| links.get_mut(it))
+        if let Some(link) = device_name_of(entry).and_then(|it| links.get_mut(it))
             && let Some(own) = parse_prefix(&entry.name)
             && link.addresses.iter().any(|it| overlap(own, *it))
         {

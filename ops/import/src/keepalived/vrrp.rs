@@ -16,7 +16,7 @@ pub(super) fn convert_instances(
     report: &mut Report,
 ) {
     merge_groups(source, report);
-    let common = common_settings(source, router, report);
+    let common = shared_vrrp_settings(source, router, report);
     let is_strict = !source.find_all("global_defs vrrp_strict").is_empty();
     for link in links.values() {
         vrrp_block(router, "a", link).body.clone_from(&common.body);
@@ -43,7 +43,7 @@ pub(super) fn convert_instances(
         match own {
             Some(link) if advertising.insert(&link.device_interface) => {
                 vrrp_block(router, "a", link).set("vrid", &vrid);
-                set_advert_sources(instance, link, router);
+                set_advertisement_addresses(instance, link, router);
             }
             Some(link) => {
                 let message = format!(
@@ -63,13 +63,13 @@ pub(super) fn convert_instances(
             tracked.body.retain(|it| !is_shared(it));
         }
     }
-    ensure_advertisements(links, router);
+    ensure_advertising_link(links, router);
     take_static_addresses(source, router);
 }
 
 /// Makes sure that one link sends VRRP advertisements. If keepalived used only a dedicated link, the one with the
 /// largest subnet is chosen.
-fn ensure_advertisements(links: &Links, router: &mut Statement) {
+fn ensure_advertising_link(links: &Links, router: &mut Statement) {
     let shortest_prefix = |link: &Link| {
         let addresses = link.addresses.iter();
         addresses.filter_map(|it| link.prefix_length(*it)).min()
@@ -77,7 +77,7 @@ fn ensure_advertisements(links: &Links, router: &mut Statement) {
     if router.find_all(UTILITY_IP_PATH).is_empty()
         && let Some(largest) = links.values().min_by_key(|it| shortest_prefix(it))
     {
-        set_advert_sources(&mut Statement::default(), largest, router);
+        set_advertisement_addresses(&mut Statement::default(), largest, router);
     }
 }
 
@@ -126,7 +126,7 @@ fn take_common_setting(source: &mut Statement, name: &str) -> Option<Statement> 
 
 /// Builds the `vrrp` settings that all devices share, from the first instance. Preemption becomes the redundancy
 /// group's `revert`.
-fn common_settings(
+fn shared_vrrp_settings(
     source: &mut Statement,
     router: &mut Statement,
     report: &mut Report,
@@ -163,7 +163,7 @@ fn common_settings(
 }
 
 /// Configures both nodes' source addresses and unicast peers for VRRP advertisements on `link`.
-fn set_advert_sources(instance: &mut Statement, link: &Link, router: &mut Statement) {
+fn set_advertisement_addresses(instance: &mut Statement, link: &Link, router: &mut Statement) {
     let source = instance
         .child_value("unicast_src_ip")
         .or(instance.child_value("mcast_src_ip"));

@@ -21,7 +21,7 @@ const ACCESS_BLOCKS: &[&str] = &[
 ];
 
 /// SSR keywords that restrict nothing, even in the blocks that control access.
-const HARMLESS_KEYWORDS: &[&str] = &[
+const NON_RESTRICTING_KEYWORDS: &[&str] = &[
     "description",
     "generated",
     "service-group",
@@ -38,7 +38,7 @@ const HARMLESS_KEYWORDS: &[&str] = &[
 ];
 
 /// Substrings that mark an unknown SSR keyword as security-relevant, outside the blocks that control access.
-const SECURITY_MARKERS: &[&str] = &[
+const SECURITY_KEYWORD_SUBSTRINGS: &[&str] = &[
     "secur",
     "encrypt",
     "hmac",
@@ -75,7 +75,7 @@ const DISABLING_VALUES: &[&str] = &["false", "disabled", "none", "allow", "bidir
 
 /// Removes and reports the statements of `block` that `schema` lacks. Returns the source line of a dropped security
 /// setting that no block has been marked for with `require_review`.
-pub(super) fn retain_known(
+pub(super) fn remove_unknown_statements(
     block: &mut Statement,
     schema: &Branch,
     is_access: bool,
@@ -87,7 +87,9 @@ pub(super) fn retain_known(
     for mut child in std::mem::take(&mut block.body) {
         match schema.item(&child.name) {
             Some(Item::Branch(inner)) => {
-                lost = lost.or(retain_known(&mut child, inner, is_access, report));
+                lost = lost.or(remove_unknown_statements(
+                    &mut child, inner, is_access, report,
+                ));
             }
             Some(Item::Leaf(leaf)) if leaf.is_list() || seen.insert(leaf.name) => {
                 let value = match child.args.join(" ") {
@@ -131,7 +133,9 @@ fn normalize_keys(block: &mut Statement, schema: &Branch) {
 pub(super) fn report_unknown(statement: &Statement, is_access: bool, report: &mut Report) -> bool {
     let disables = matches!(statement.name.as_str(), "enabled" | "activate")
         && statement.first_arg() == "false";
-    let is_lost = disables || hides_routes(statement) || is_security_relevant(statement, is_access);
+    let is_lost = disables
+        || suppresses_covered_routes(statement)
+        || is_security_relevant(statement, is_access);
     if is_lost {
         let message = "not carried over, and it may restrict access or protect traffic";
         report.add_note(NoteKind::Security, statement, message);
@@ -143,7 +147,7 @@ pub(super) fn report_unknown(statement: &Statement, is_access: bool, report: &mu
 }
 
 /// Whether a route summary keeps the routes that it covers from being announced.
-fn hides_routes(statement: &Statement) -> bool {
+fn suppresses_covered_routes(statement: &Statement) -> bool {
     let inner = statement.body.iter().flat_map(Statement::words);
     let words: Vec<_> = statement.words().chain(inner).collect();
     let is_false = |leaf: &str| words.windows(2).any(|it| it == [leaf, "false"]);
@@ -155,7 +159,7 @@ fn hides_routes(statement: &Statement) -> bool {
 }
 
 fn is_security_relevant(statement: &Statement, is_access: bool) -> bool {
-    if HARMLESS_KEYWORDS.contains(&statement.name.as_str()) {
+    if NON_RESTRICTING_KEYWORDS.contains(&statement.name.as_str()) {
         return false;
     }
     // In flat form, all words but the last may be keywords.
@@ -165,7 +169,12 @@ fn is_security_relevant(statement: &Statement, is_access: bool) -> bool {
         && DISABLING_VALUES.contains(&statement.first_arg());
     let mut children = statement.body.iter();
     is_access
-        || (!is_off && keywords.any(|word| SECURITY_MARKERS.iter().any(|it| word.contains(it))))
+        || (!is_off
+            && keywords.any(|word| {
+                SECURITY_KEYWORD_SUBSTRINGS
+                    .iter()
+                    .any(|it| word.contains(it))
+            }))
         || children.any(|it| is_security_relevant(it, false))
 }
 
@@ -182,9 +191,9 @@ pub(super) fn require_review(block: &mut Statement, line: u32) -> bool {
             block.add_leaf("capability", &placeholder(&what));
             return true;
         }
-        "service-route" => return withhold_leaf(block, "service-name", line),
-        "routing" => return withhold_leaf(block, "router-id", line),
-        "routing-protocol" => return withhold_leaf(block, "local-as", line),
+        "service-route" => return set_review_placeholder(block, "service-name", line),
+        "routing" => return set_review_placeholder(block, "router-id", line),
+        "routing-protocol" => return set_review_placeholder(block, "local-as", line),
         "network" | "area" => {
             block.args = vec![review_placeholder(block.first_arg(), line)];
             return true;
@@ -198,7 +207,7 @@ pub(super) fn require_review(block: &mut Statement, line: u32) -> bool {
 }
 
 /// Replaces the value of `leaf` with a placeholder, in a block that has no `enabled` leaf. Always returns true.
-fn withhold_leaf(block: &mut Statement, leaf: &str, line: u32) -> bool {
+fn set_review_placeholder(block: &mut Statement, leaf: &str, line: u32) -> bool {
     let value = review_placeholder(block.child_value(leaf).unwrap_or("delete this line"), line);
     block.set(leaf, &value);
     true

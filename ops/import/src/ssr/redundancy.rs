@@ -9,7 +9,7 @@ pub(super) fn convert_redundancy(router: &mut Statement, report: &mut Report) {
     enable_vrrp(router, report);
     merge_groups(router, report);
     for node in router.find_all_mut("node") {
-        require_utility_addresses(node);
+        add_vrrp_source_placeholders(node);
     }
 }
 
@@ -20,7 +20,7 @@ pub(super) fn is_shared(device: &Statement) -> bool {
 
 /// Enables VRRP on the devices that have a `shared-phys-address`, with one unused VRID per address.
 fn enable_vrrp(router: &mut Statement, report: &mut Report) {
-    let used = router.args_at("node device-interface vrrp vrid");
+    let used = router.first_args_at_path("node device-interface vrrp vrid");
     let used: BTreeSet<u8> = used.flat_map(str::parse).collect();
     let mut unused = (1..=255).rev().filter(|it| !used.contains(it));
     let mut vrids = BTreeMap::new();
@@ -83,7 +83,7 @@ fn merge_groups(router: &mut Statement, report: &mut Report) {
 }
 
 /// Adds placeholders for the source addresses of VRRP advertisements: in each `vrrp vlan`, and at least one per node.
-fn require_utility_addresses(node: &mut Statement) {
+fn add_vrrp_source_placeholders(node: &mut Statement) {
     let mut shared = node.find_all_mut("device-interface");
     shared.retain(|it| is_shared(it) && !it.is_disabled());
     for device in &mut shared {
@@ -93,18 +93,18 @@ fn require_utility_addresses(node: &mut Statement) {
             .map(str::to_owned);
         for interface in device.find_all_mut("network-interface") {
             if vlan.as_deref() == interface.child_value("vlan").or(Some("0")) {
-                require_utility_ip(interface.find_all_mut("address"));
+                add_node_address_placeholder(interface.find_all_mut("address"));
             }
         }
     }
     let devices = shared.into_iter();
     let addresses = devices.flat_map(|it| it.find_all_mut("network-interface address"));
-    require_utility_ip(addresses.collect());
+    add_node_address_placeholder(addresses.collect());
 }
 
 /// Adds a placeholder for the node's own address (`utility-ip-address`) to the largest subnet of `addresses`, which
 /// most likely has spare addresses, unless one has such an address.
-fn require_utility_ip(addresses: Vec<&mut Statement>) {
+fn add_node_address_placeholder(addresses: Vec<&mut Statement>) {
     let has_own_ip = |it: &Statement| it.child("utility-ip-address").is_some();
     if addresses.iter().any(|it| has_own_ip(it)) {
         return;

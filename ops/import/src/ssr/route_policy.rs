@@ -11,13 +11,13 @@ use crate::statement::Statement;
 const MAX_EXPANDED_LINES: usize = 200_000;
 
 /// The lines of one SSR filter or policy in flat form, each as the words after its name.
-type FlatLines = Vec<Vec<String>>;
+type TokenizedLines = Vec<Vec<String>>;
 
 /// The route filters and policies of SSR's `authority routing` block.
 #[derive(Default)]
 pub(super) struct RoutePolicies {
     /// The source line and contents of each filter and policy, by keyword and name.
-    entries: BTreeMap<(String, String), (Option<u32>, FlatLines)>,
+    entries: BTreeMap<(String, String), (Option<u32>, TokenizedLines)>,
     /// The policies that are in use, and whether every use was converted.
     outcomes: BTreeMap<String, bool>,
     expanded_lines: usize,
@@ -45,14 +45,16 @@ impl RoutePolicies {
     }
 
     /// Adds the policies that `routing` refers to, and returns the names of those that could be converted.
-    pub(super) fn add_to(&mut self, routing: &mut Statement) -> BTreeSet<String> {
+    pub(super) fn add_referenced_policies(&mut self, routing: &mut Statement) -> BTreeSet<String> {
         let paths = [
             "routing-protocol neighbor neighbor-policy inbound-policy",
             "routing-protocol neighbor neighbor-policy outbound-policy",
             "routing-protocol redistribute policy",
             "ospf redistribute policy",
         ];
-        let names = paths.iter().flat_map(|path| routing.args_at(path));
+        let names = paths
+            .iter()
+            .flat_map(|path| routing.first_args_at_path(path));
         let mut names: BTreeSet<_> = names.map(str::to_owned).collect();
         let bgp = routing.child("routing-protocol");
         let local_as = bgp.and_then(|it| it.child_value("local-as"));
@@ -94,7 +96,7 @@ impl RoutePolicies {
         }
     }
 
-    fn expand_lines(&mut self, keyword: &str, name: &str) -> Option<FlatLines> {
+    fn expand_lines(&mut self, keyword: &str, name: &str) -> Option<TokenizedLines> {
         let (_, lines) = self.entries.get(&(keyword.to_owned(), name.to_owned()))?;
         self.expanded_lines += lines.len();
         (self.expanded_lines <= MAX_EXPANDED_LINES).then(|| lines.clone())

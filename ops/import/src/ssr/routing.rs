@@ -27,7 +27,7 @@ pub(super) fn convert_routing(
         for ospf in routing.find_all_mut("ospf") {
             convert_ospf(ospf);
         }
-        let converted = policies.add_to(routing);
+        let converted = policies.add_referenced_policies(routing);
         let mut id = routing.child_value("router-id").map(str::to_owned);
         let is_protocol = |it: &&mut Statement| it.name == "ospf" || it.name == "routing-protocol";
         for protocol in routing.body.iter_mut().filter(is_protocol) {

@@ -8,9 +8,16 @@ use crate::statement::{Statement, placeholder};
 
 pub(super) fn convert_security(authority: &mut Statement, report: &mut Report) {
     let path = "router node device-interface network-interface inter-router-security";
-    let mut used: BTreeSet<_> = authority.args_at(path).map(str::to_owned).collect();
+    let mut used: BTreeSet<_> = authority
+        .first_args_at_path(path)
+        .map(str::to_owned)
+        .collect();
     convert_payload_policies(authority, !used.is_empty(), report);
-    used.extend(authority.args_at("service security").map(str::to_owned));
+    used.extend(
+        authority
+            .first_args_at_path("service security")
+            .map(str::to_owned),
+    );
     for router in authority.find_all_mut("router") {
         for policy in router.take("inter-node-security") {
             if router.find_all("node").len() > 1 {

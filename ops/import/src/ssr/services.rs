@@ -116,9 +116,11 @@ fn convert_relay(relay: &Statement, router: &mut Statement, report: &mut Report)
     }
     let restriction = relay.child("applies-to").and_then(|it| it.line);
     let paths = ["nat-target", "next-hop target-address"];
-    let servers = deliveries
-        .iter()
-        .flat_map(|it| paths.iter().flat_map(move |path| it.args_at(path)));
+    let servers = deliveries.iter().flat_map(|it| {
+        paths
+            .iter()
+            .flat_map(move |path| it.first_args_at_path(path))
+    });
     let servers = servers
         .map(|it| restriction.map_or_else(|| it.to_owned(), |line| review_placeholder(it, line)));
     let servers: Vec<_> = servers

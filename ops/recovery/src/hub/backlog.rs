@@ -19,11 +19,11 @@ const BACKLOG_ROUND_PAUSE: Duration = Duration::from_millis(10);
 pub(super) struct BacklogScheduler {
     /// The sessions with pending work, each at most once.
     queue: VecDeque<SessionId>,
-    pause: RoundPause,
+    pause: PauseBetweenRounds,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-enum RoundPause {
+enum PauseBetweenRounds {
     #[default]
     NotPaused,
     /// The pause starts at the next event, because the hub cannot measure how long the round took.
@@ -40,10 +40,10 @@ impl BacklogScheduler {
 
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         match self.pause {
-            RoundPause::NotPaused | RoundPause::StartsAtNextEvent => {
+            PauseBetweenRounds::NotPaused | PauseBetweenRounds::StartsAtNextEvent => {
                 self.queue.front().map(|_| now)
             }
-            RoundPause::Until(end) => Some(end),
+            PauseBetweenRounds::Until(end) => Some(end),
         }
     }
 }
@@ -54,12 +54,16 @@ impl Hub {
     pub(super) fn run_backlog_round(&mut self) {
         let (backlog, now) = (&mut self.backlog, self.encoder.now.at);
         backlog.pause = match backlog.pause {
-            RoundPause::StartsAtNextEvent => RoundPause::Until(now + BACKLOG_ROUND_PAUSE),
-            RoundPause::Until(end) if now < end => RoundPause::Until(end),
-            RoundPause::Until(_) | RoundPause::NotPaused => RoundPause::NotPaused,
+            PauseBetweenRounds::StartsAtNextEvent => {
+                PauseBetweenRounds::Until(now + BACKLOG_ROUND_PAUSE)
+            }
+            PauseBetweenRounds::Until(end) if now < end => PauseBetweenRounds::Until(end),
+            PauseBetweenRounds::Until(_) | PauseBetweenRounds::NotPaused => {
+                PauseBetweenRounds::NotPaused
+            }
         };
-        let mut budget = WorkBudget::PER_ROUND;
-        while matches!(backlog.pause, RoundPause::NotPaused)
+        let mut budget = WorkBudget::PER_BACKLOG_ROUND;
+        while matches!(backlog.pause, PauseBetweenRounds::NotPaused)
             && let Some(id) = backlog.queue.pop_front()
         {
             let Some(session) = self.sessions.get_mut(&id) else {
@@ -67,11 +71,11 @@ impl Hub {
             };
             session.is_backlogged = false;
             session.enqueue_pending(&self.feeds, &mut self.encoder, &mut budget);
-            if budget.is_exceeded() {
+            if budget.has_deferred_work() {
                 backlog.enqueue(session);
             }
             if budget.is_spent() {
-                backlog.pause = RoundPause::StartsAtNextEvent;
+                backlog.pause = PauseBetweenRounds::StartsAtNextEvent;
             }
             self.touched_sessions.insert(id);
         }

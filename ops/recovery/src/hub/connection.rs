@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use types::{Instant, TokenBucket};
 
 use super::Hub;
-use crate::limits::{SlidingWindow, address_limit_key};
+use crate::limits::{SlidingWindow, per_address_limit_key};
 use crate::session::SessionId;
 use crate::{Action, CloseReason, ConnectionId};
 
@@ -31,11 +31,11 @@ pub(super) struct Connection {
 
 impl Hub {
     pub(super) fn open_connection(&mut self, id: ConnectionId, address: IpAddr) {
-        let (all, network) = (self.connections.values(), address_limit_key(address));
-        let same = all.filter(|it| address_limit_key(it.address) == network);
+        let (all, network) = (self.connections.values(), per_address_limit_key(address));
+        let same = all.filter(|it| per_address_limit_key(it.address) == network);
         let limits = &self.config.limits;
         let is_over_address_limit =
-            !limits.trusts(address) && same.count() >= MAX_CONNECTIONS_PER_IP;
+            !limits.is_trusted_address(address) && same.count() >= MAX_CONNECTIONS_PER_IP;
         let max = limits.max_connections;
         if !is_over_address_limit && self.connections.len() >= max {
             // Evict the oldest unauthenticated connection, so that such connections cannot lock out clients with a key.
@@ -78,7 +78,7 @@ impl Hub {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.last_seen = self.encoder.now.at;
         }
-        if let Some((session, _)) = self.touch_session(id)
+        if let Some((session, _)) = self.session_for_output(id)
             && let Some(it) = session.attachment()
             && it.flushed_seq.min(flushed_at_ping.unwrap_or(u64::MAX)) >= it.replay_end_seq
             && session.record.previous.take().is_some()

@@ -17,7 +17,7 @@ impl Hub {
             && peer != PeerLiveness::Reachable
         {
             self.replicas.unreachable_since = self.encoder.now.at;
-            self.mark_orphaned(|_| true, peer == PeerLiveness::Dead);
+            self.start_replica_expiry(|_| true, peer == PeerLiveness::Dead);
             self.set_in_sync(false);
             self.try_finish_recoveries();
         }
@@ -101,7 +101,7 @@ impl Hub {
                     self.finish_recovery(claim, Err(refusal));
                 }
             }
-            (Some(ReplyKind::Yours), None) => self.reclaim_session(claim),
+            (Some(ReplyKind::Yours), None) => self.promote_replica_for_recovery(claim),
             (Some(ReplyKind::Granted(_) | ReplyKind::Receipt { .. }) | None, None) => {
                 if let Some(claim) = claim {
                     self.try_finish_recovery(claim);
@@ -112,13 +112,13 @@ impl Hub {
 
     /// Promotes the replica of the session that `connection` is recovering, after a handover that never reached the
     /// peer or after the session ended on this node.
-    fn reclaim_session(&mut self, connection: Option<ConnectionId>) {
+    fn promote_replica_for_recovery(&mut self, connection: Option<ConnectionId>) {
         let Some((connection, claim)) =
             connection.and_then(|id| Some((id, self.pending_recoveries.get(&id)?)))
         else {
             return;
         };
-        let (token, now) = (&claim.resumption.token, self.encoder.now.at);
+        let (token, now) = (&claim.params.token, self.encoder.now.at);
         if let Some(copy) = self.replicas.find_by_token(token, &claim.principal.id, now)
             && copy.owner == self.config.node
         {
@@ -149,7 +149,7 @@ impl Hub {
         let update = if let Some(session) = self.find_local_session(resumption, principal) {
             session.check_recovery(resumption, now)?;
             let id = session.record.id.clone();
-            let released = self.release_session(&id);
+            let released = self.close_handed_over_session(&id);
             let mut session = released.ok_or(RequestError::TokenUnknown)?;
             session.record.generation += 1;
             session_update(&session.record, &session.cache, None, &self.config.node)
@@ -171,7 +171,7 @@ impl Hub {
 
     fn set_peer_incarnation(&mut self, incarnation: Option<u64>) {
         if std::mem::replace(&mut self.replicas.peer_incarnation, incarnation) != incarnation {
-            self.mark_orphaned(|copy| Some(copy.incarnation) != incarnation, false);
+            self.start_replica_expiry(|copy| Some(copy.incarnation) != incarnation, false);
             self.try_finish_recoveries();
         }
     }
@@ -179,7 +179,7 @@ impl Hub {
     fn install_replica(&mut self, replica: SessionReplica, is_replicated: bool) -> String {
         let mut record = replica.record;
         let old = std::mem::take(&mut record.subscriptions).into_iter();
-        record.subscriptions = old.map(|it| it.reset_after_move(&self.feeds)).collect();
+        record.subscriptions = old.map(|it| it.reset_after_handover(&self.feeds)).collect();
         let presence =
             AttachmentState::detached(self.encoder.now.at, self.config.limits.session_ttl);
         let mut session = Session::new(record, replica.cache, presence);
@@ -190,20 +190,20 @@ impl Hub {
     }
 
     /// Closes and removes the local session `id`, because the peer serves it from now on.
-    pub(super) fn release_session(&mut self, id: &SessionId) -> Option<Session> {
+    pub(super) fn close_handed_over_session(&mut self, id: &SessionId) -> Option<Session> {
         self.detach_session(id, CloseReason::TAKEN_OVER);
         self.sessions.remove(id)
     }
 
-    pub(super) fn mark_orphaned(
+    pub(super) fn start_replica_expiry(
         &mut self,
         is_selected: impl Fn(&SessionReplica) -> bool,
         restart_ttl: bool,
     ) {
         let now = self.encoder.now.at;
         for copy in self.replicas.peer_sessions.values_mut() {
-            if is_selected(copy) && (restart_ttl || copy.orphan_period.is_none()) {
-                copy.orphan_period = Some((now, now + self.config.limits.session_ttl));
+            if is_selected(copy) && (restart_ttl || copy.ownerless_period.is_none()) {
+                copy.ownerless_period = Some((now, now + self.config.limits.session_ttl));
             }
         }
     }

@@ -10,7 +10,7 @@ use types::Instant;
 
 use super::Hub;
 use crate::error::RequestError;
-use crate::limits::address_limit_key;
+use crate::limits::per_address_limit_key;
 use crate::peer_message::RequestKind;
 use crate::request::{MAX_SEQ, RecoveryParams, RequestBody, RequestHeader};
 use crate::session::{AttachmentState, Session, SessionId, check_replay_possible};
@@ -18,7 +18,7 @@ use crate::{Action, ConnectionId, PeerLiveness, Principal, RecoveryAttempt, Requ
 
 /// For this long after a session's owner node becomes unreachable, recoveries fail with a retryable error, because a
 /// quorum may still be forming.
-const ELECTION_GRACE: Duration = Duration::from_secs(5);
+const QUORUM_FORMATION_GRACE: Duration = Duration::from_secs(5);
 /// Maximum extension of a session's TTL while its client is rate-limited.
 const MAX_TTL_EXTENSION: Duration = Duration::from_mins(2);
 /// Maximum number of requests queued while a recovery is pending.
@@ -28,7 +28,7 @@ const MAX_DEFERRED_REQUESTS: usize = 16;
 #[derive(Debug)]
 pub(super) struct PendingRecovery {
     pub(super) header: RequestHeader,
-    pub(super) resumption: RecoveryParams,
+    pub(super) params: RecoveryParams,
     pub(super) principal: Principal,
     started_at: Instant,
     pub(super) deadline: Instant,
@@ -55,28 +55,29 @@ impl Hub {
         was_used: bool,
     ) {
         let by = principal.as_ref().map(|it| it.name.clone());
-        let (resumption, principal) = match self.precheck_recovery(id, body, principal, was_used) {
-            Ok(checked) => checked,
-            Err(refusal) => {
-                self.record_recovery_attempt(id, by, Err(&refusal), (false, Duration::ZERO));
-                return self.send_error(id, &header, &refusal);
-            }
-        };
-        let obstacle = self.precondition_error(&resumption, &principal);
+        let (params, principal) =
+            match self.validate_recovery_request(id, body, principal, was_used) {
+                Ok(checked) => checked,
+                Err(refusal) => {
+                    self.record_recovery_attempt(id, by, Err(&refusal), (false, Duration::ZERO));
+                    return self.send_error(id, &header, &refusal);
+                }
+            };
+        let obstacle = self.precondition_error(&params, &principal);
         let started_at = self.encoder.now.at;
         let pending = PendingRecovery {
             header,
-            resumption,
+            params,
             principal,
             started_at,
             deadline: started_at + self.config.limits.handover_timeout,
             request_number: None,
             deferred_requests: Vec::new(),
         };
-        let local = self.find_local_session(&pending.resumption, &pending.principal.id);
+        let local = self.find_local_session(&pending.params, &pending.principal.id);
         let must_ask = local.is_none() && self.replicas.peer_liveness == PeerLiveness::Reachable;
         let request = RequestKind::Claim {
-            asked: pending.resumption.clone(),
+            asked: pending.params.clone(),
             principal: pending.principal.id.clone(),
         };
         self.pending_recoveries.insert(id, pending);
@@ -93,7 +94,7 @@ impl Hub {
 
     /// Runs the protocol's recovery checks 1 to 6: rate limit, no prior authentication, subscriptions or requests,
     /// valid payload and valid credential.
-    fn precheck_recovery(
+    fn validate_recovery_request(
         &mut self,
         id: ConnectionId,
         body: Result<RequestBody, RequestError>,
@@ -108,19 +109,25 @@ impl Hub {
             }
         });
         if let Some(address) = self.connections.get(&id).map(|it| it.address)
-            && !self.config.limits.trusts(address)
+            && !self.config.limits.is_trusted_address(address)
             && let Err(wait) = self
                 .recovery_limiters
-                .entry(address_limit_key(address))
+                .entry(per_address_limit_key(address))
                 .or_default()
-                .admit(self.config.limits.max_recoveries, self.encoder.now.at)
+                .admit(
+                    self.config.limits.max_recoveries_per_address,
+                    self.encoder.now.at,
+                )
         {
             if let (Ok(resumption), Some(principal)) = (&resumption, &principal) {
                 self.extend_ttl(resumption, &principal.id, wait);
             }
             return Err(RequestError::RateLimited(wait));
         }
-        match self.touch_session(id).map(|(session, _)| &session.record) {
+        match self
+            .session_for_output(id)
+            .map(|(session, _)| &session.record)
+        {
             Some(record) if record.principal.is_some() => Err(RequestError::AlreadyAuthorized),
             Some(record) if !record.subscriptions.is_empty() => Err(RequestError::HasSubscriptions),
             Some(_) | None if was_used => Err(RequestError::NotPristine),
@@ -158,7 +165,7 @@ impl Hub {
         });
         let replica = self
             .replicas
-            .orphan_period_mut(&resumption.token, principal);
+            .ownerless_period_mut(&resumption.token, principal);
         for (since, until) in detached.chain(replica).filter(|(_, until)| **until > now) {
             let latest = since + ttl + MAX_TTL_EXTENSION;
             *until = (now + wait + ttl).min(latest).max(*until);
@@ -177,7 +184,7 @@ impl Hub {
     /// Whether a recovery with this token is pending on this node.
     pub(super) fn is_recovery_pending(&self, resumption: &RecoveryParams, principal: &str) -> bool {
         let mut pending = self.pending_recoveries.values();
-        pending.any(|it| it.resumption.token == resumption.token && it.principal.id == principal)
+        pending.any(|it| it.params.token == resumption.token && it.principal.id == principal)
     }
 
     pub(super) fn try_finish_recoveries(&mut self) {
@@ -191,7 +198,7 @@ impl Hub {
         let (Some(pending), now) = (self.pending_recoveries.get(&id), self.encoder.now.at) else {
             return;
         };
-        let (resumption, is_late) = (&pending.resumption, now >= pending.deadline);
+        let (resumption, is_late) = (&pending.params, now >= pending.deadline);
         if let Some(session) = self.find_local_session(resumption, &pending.principal.id) {
             let checked = session.check_recovery(resumption, now);
             let found = checked.map(|()| (session.record.id.clone(), None));
@@ -210,7 +217,7 @@ impl Hub {
             Some(_) | None if self.replicas.peer_liveness == PeerLiveness::Reachable => {
                 Err(RequestError::TokenInUse)
             }
-            Some(_) if now < self.replicas.unreachable_since + ELECTION_GRACE => {
+            Some(_) if now < self.replicas.unreachable_since + QUORUM_FORMATION_GRACE => {
                 Err(RequestError::TokenInUse)
             }
             Some(copy) if resumption.may_resync => Ok((copy.record.id.clone(), false)),
@@ -256,17 +263,17 @@ impl Hub {
     fn record_recovery_attempt(
         &mut self,
         id: ConnectionId,
-        by: Option<String>,
+        principal_name: Option<String>,
         outcome: Result<u64, &RequestError>,
-        (has_moved, duration): (bool, Duration),
+        (moved_from_peer, duration): (bool, Duration),
     ) {
         let Some(address) = self.connections.get(&id).map(|it| it.address) else {
             return;
         };
         let counts = &mut self.encoder.counts;
         match outcome {
-            Ok(_) if has_moved => counts.recovered_moved += 1,
-            Ok(_) => counts.recovered_here += 1,
+            Ok(_) if moved_from_peer => counts.recoveries_from_peer += 1,
+            Ok(_) => counts.local_recoveries += 1,
             // Do not audit rate-limited attempts, which could flood the audit log.
             Err(RequestError::RateLimited(_)) => {
                 counts.rate_limited += 1;
@@ -276,16 +283,16 @@ impl Hub {
             Err(_) => {
                 counts.failed_recoveries += 1;
                 self.recovery_limiters
-                    .entry(address_limit_key(address))
+                    .entry(per_address_limit_key(address))
                     .and_modify(|it| it.record_failure(self.encoder.now.at));
             }
         }
         let outcome = outcome.map_err(|refusal| refusal.code_and_message().0);
         self.actions.push(Action::AuditRecovery(RecoveryAttempt {
             address,
-            by,
+            principal_name,
             outcome,
-            has_moved,
+            moved_from_peer,
             duration,
         }));
     }

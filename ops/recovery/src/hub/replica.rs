@@ -30,7 +30,7 @@ pub(super) struct ReplicationState {
     pub(super) ended_sessions: Vec<SessionId>,
     pub(super) in_flight: Option<InFlightBatch>,
     /// The first changed session that did not fit in the last replication batch. The next batch starts with it.
-    pub(super) next_dirty: SessionId,
+    pub(super) next_batch_start: SessionId,
     pub(super) next_session_list_at: Instant,
     /// The earliest time at which the next replication batch may be sent.
     pub(super) retry_at: Instant,
@@ -55,7 +55,7 @@ pub(super) struct SessionReplica {
     pub(super) owner: String,
     pub(super) incarnation: u64,
     /// When the replica lost its owner node, and when it expires; `None` while a node is known to serve the session.
-    pub(super) orphan_period: Option<(Instant, Instant)>,
+    pub(super) ownerless_period: Option<(Instant, Instant)>,
 }
 
 impl SessionReplica {
@@ -69,12 +69,12 @@ impl SessionReplica {
             cache,
             owner: update.owner,
             incarnation,
-            orphan_period: None,
+            ownerless_period: None,
         }
     }
 
     fn is_unexpired(&self, now: Instant) -> bool {
-        self.orphan_period.is_none_or(|(_, until)| now < until)
+        self.ownerless_period.is_none_or(|(_, until)| now < until)
     }
 }
 
@@ -107,7 +107,7 @@ impl ReplicationState {
             dirty_sessions: BTreeSet::new(),
             ended_sessions: Vec::new(),
             in_flight: None,
-            next_dirty: SessionId::default(),
+            next_batch_start: SessionId::default(),
             next_session_list_at: Instant::START,
             retry_at: Instant::START,
             requests_sent: 0,
@@ -132,14 +132,14 @@ impl ReplicationState {
         copies.find(|it| it.is_unexpired(now) && it.record.matches_token(token, principal))
     }
 
-    pub(super) fn orphan_period_mut(
+    pub(super) fn ownerless_period_mut(
         &mut self,
         token: &TokenDigest,
         principal: &str,
     ) -> Option<(Instant, &mut Instant)> {
         let mut copies = self.peer_sessions.values_mut();
         let copy = copies.find(|it| it.record.matches_token(token, principal))?;
-        let (since, until) = copy.orphan_period.as_mut()?;
+        let (since, until) = copy.ownerless_period.as_mut()?;
         Some((*since, until))
     }
 
@@ -177,7 +177,7 @@ impl ReplicationState {
             copy.cache.push(message);
         }
         copy.cache.evict_through(update.floor);
-        (copy.record, copy.owner, copy.orphan_period) = (update.record, update.owner, None);
+        (copy.record, copy.owner, copy.ownerless_period) = (update.record, update.owner, None);
         true
     }
 }

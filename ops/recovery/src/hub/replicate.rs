@@ -80,13 +80,13 @@ impl Hub {
         let (mut parcels, mut sessions, mut bytes) = (Vec::new(), Vec::new(), 0);
         // Start with the sessions left over from the last batch, so that none starves.
         let mut rest = std::mem::take(&mut replicas.dirty_sessions);
-        let first = rest.split_off(&replicas.next_dirty);
+        let first = rest.split_off(&replicas.next_batch_start);
         let ids = first.iter().chain(&rest);
         let changed = ids.filter_map(|id| self.sessions.get(id));
         for session in changed.filter(|it| it.is_recoverable()) {
             if bytes >= MAX_BATCH_BYTES {
                 if replicas.dirty_sessions.is_empty() {
-                    replicas.next_dirty = session.record.id.clone();
+                    replicas.next_batch_start = session.record.id.clone();
                 }
                 replicas.dirty_sessions.insert(session.record.id.clone());
                 continue;
@@ -121,11 +121,11 @@ impl Hub {
     }
 
     pub(super) fn set_in_sync(&mut self, is_in_sync: bool) {
-        self.with_durability_notice(|hub| hub.replicas.is_in_sync = is_in_sync);
+        self.apply_and_notify_durability(|hub| hub.replicas.is_in_sync = is_in_sync);
     }
 
     /// Applies `change`, and notifies all recoverable sessions if it changes their durability.
-    pub(super) fn with_durability_notice(&mut self, change: impl FnOnce(&mut Self)) {
+    pub(super) fn apply_and_notify_durability(&mut self, change: impl FnOnce(&mut Self)) {
         let before = self.replicates_before_send();
         change(self);
         if self.replicates_before_send() != before {
@@ -145,7 +145,7 @@ impl Hub {
         for (id, generation) in taken {
             let session = self.sessions.get(id);
             if session.is_some_and(|it| it.record.generation <= *generation) {
-                self.release_session(id);
+                self.close_handed_over_session(id);
             }
         }
         for (id, last) in batch.sessions {
@@ -153,8 +153,8 @@ impl Hub {
                 && session.is_recoverable()
                 && !lacking.contains(&id)
             {
-                (session.replicated_seq, session.writable_seq) =
-                    (Some(last), session.writable_seq.max(last));
+                (session.replicated_seq, session.last_writable_seq) =
+                    (Some(last), session.last_writable_seq.max(last));
                 self.touched_sessions.insert(id);
             }
         }
@@ -194,17 +194,17 @@ impl Hub {
             {
                 taken.push((id, generation));
             } else {
-                self.release_session(&id);
+                self.close_handed_over_session(&id);
                 lacking.extend((!self.replicas.apply_update(update, incarnation)).then_some(id));
             }
         }
         if let Some(roster) = roster {
             let roster: BTreeSet<_> = roster.into_iter().collect();
-            self.mark_orphaned(|copy| !roster.contains(&copy.record.id), false);
+            self.start_replica_expiry(|copy| !roster.contains(&copy.record.id), false);
             for id in roster {
                 let copy = self.replicas.peer_sessions.get_mut(&id);
                 match copy.filter(|it| it.incarnation == incarnation) {
-                    Some(copy) => copy.orphan_period = None,
+                    Some(copy) => copy.ownerless_period = None,
                     None => lacking.push(id),
                 }
             }

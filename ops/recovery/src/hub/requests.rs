@@ -60,7 +60,7 @@ impl Hub {
         };
         let fields = outcome.clone().unwrap_or_else(|it| Some(it.fields()));
         if let (Some(number), Some(fields), Some((session, _))) =
-            (header.client_seq, fields, self.touch_session(id))
+            (header.client_seq, fields, self.session_for_output(id))
         {
             // A request with a retryable error was not executed, so its response is not stored.
             if fields.get("retryable") != Some(&Value::Bool(true))
@@ -99,12 +99,12 @@ impl Hub {
     /// Sends the response to the request `head`. It gets a sequence number if the connection has a session.
     pub(super) fn respond(&mut self, id: ConnectionId, head: &RequestHeader, fields: Value) {
         let body = build_response(head, fields);
-        let Some((session, encoder)) = self.touch_session(id) else {
+        let Some((session, encoder)) = self.session_for_output(id) else {
             return self.send_unsequenced(id, &body);
         };
         let (_, mut out) = session.subscriptions_and_outbox(encoder);
         if body.get("recovery_token").is_some() {
-            out.enqueue_secret(&body);
+            out.enqueue_token_response(&body);
         } else {
             out.enqueue(&body, Role::Anonymous);
         }
@@ -112,7 +112,7 @@ impl Hub {
 
     /// The stored response, if the request's `client_seq` marks it as a duplicate.
     fn duplicate_response(&mut self, id: ConnectionId, head: &RequestHeader) -> Option<Value> {
-        let (session, _) = self.touch_session(id)?;
+        let (session, _) = self.session_for_output(id)?;
         let last = session.record.last_client_seq();
         let number = head.client_seq.filter(|number| *number <= last)?;
         let token = match &session.token {
@@ -134,7 +134,7 @@ impl Hub {
         body: RequestBody,
         principal: Option<Principal>,
     ) -> RequestOutcome {
-        let touched = self.touch_session(id);
+        let touched = self.session_for_output(id);
         let role = touched.map_or(Role::Anonymous, |(session, _)| session.record.role());
         let is_public = |requests: &[SubscriptionRequest]| matches!(requests, [only] if only.topic.channel == Channel::System);
         match body {
@@ -153,12 +153,12 @@ impl Hub {
             RequestBody::EnableRecovery => self.enable_recovery(id),
             RequestBody::DisableRecovery => Ok(Some(self.disable_recovery(id, false))),
             RequestBody::Logout => Ok(Some(self.disable_recovery(id, true))),
-            RequestBody::ListSubscriptions => Ok(self.touch_session(id).map(
+            RequestBody::ListSubscriptions => Ok(self.session_for_output(id).map(
                 |(session, _)| json!({ "subscriptions": subscriptions_json(&session.record.subscriptions) }),
             )),
             RequestBody::Snapshot(topic) => self.request_snapshot(id, &topic),
             RequestBody::Ack(seq) => {
-                if let Some((session, _)) = self.touch_session(id) {
+                if let Some((session, _)) = self.session_for_output(id) {
                     // Evict only up to the flushed position: the client's ack can arrive before the driver reports the
                     // flush.
                     let flushed = session.attachment().map_or(0, |it| it.flushed_seq);
@@ -216,7 +216,7 @@ impl Hub {
             // A client without a recovery token also needs the peer's URL.
             "recovery_endpoints": self.config.endpoints,
         });
-        Ok(self.touch_session(id).map(|(session, _)| {
+        Ok(self.session_for_output(id).map(|(session, _)| {
             session.record.principal = Some(principal);
             merge_objects(fields, json!({ "session_id": session.record.id }))
         }))
@@ -232,17 +232,17 @@ impl Hub {
     }
 
     fn enable_recovery(&mut self, id: ConnectionId) -> RequestOutcome {
-        let touched = self.touch_session(id);
+        let touched = self.session_for_output(id);
         let principal = touched.and_then(|(it, _)| it.record.principal.clone());
         let is_full = principal.is_some_and(|it| self.is_at_session_limit(&it));
         let parameters = self.recovery_parameters();
         let is_offered = self.config.limits.offers_recovery;
-        let touched = self.touch_session(id);
+        let touched = self.session_for_output(id);
         let (session, encoder) = touched.ok_or(RequestError::Unauthenticated)?;
-        if let Some(wait) = session.enable_limiter.retry_after(encoder.now.at) {
+        if let Some(wait) = session.enable_recovery_limiter.retry_after(encoder.now.at) {
             return Err(RequestError::RateLimited(wait));
         }
-        session.enable_limiter.record_event(encoder.now.at);
+        session.enable_recovery_limiter.record_event(encoder.now.at);
         let token = match &session.token {
             Some(token) => token.clone(),
             None if !is_offered => return Err(RequestError::Disabled),
@@ -262,7 +262,7 @@ impl Hub {
     }
 
     fn disable_recovery(&mut self, id: ConnectionId, is_logout: bool) -> Value {
-        if let Some((session, _)) = self.touch_session(id) {
+        if let Some((session, _)) = self.session_for_output(id) {
             session.token = None;
             session.record.previous = None;
             session.replicated_seq = None;

@@ -7,9 +7,9 @@ use super::Hub;
 use super::recover::{PendingRecovery, PreviousOwner};
 use crate::budget::WorkBudget;
 use crate::cache::ResendCache;
-use crate::encoder::{Encoder, merge_objects};
+use crate::encoder::{MessageEncoder, merge_objects};
 use crate::error::RequestError;
-use crate::feed::Feeds;
+use crate::feed::ChannelStore;
 use crate::session::{Attachment, AttachmentState, Session, SessionId, check_replay_possible};
 use crate::{CloseReason, ConnectionId};
 
@@ -22,7 +22,7 @@ impl Hub {
         name: &SessionId,
         origin: Option<&PreviousOwner>,
     ) -> Result<u64, RequestError> {
-        let (resumption, now) = (&pending.resumption, self.encoder.now.at);
+        let (resumption, now) = (&pending.params, self.encoder.now.at);
         self.detach_session(name, CloseReason::TAKEN_OVER);
         let previous = origin.map_or(&self.config.node, |it| &it.owner);
         let nodes = json!({ "node": self.config.node, "previous_node": previous });
@@ -72,11 +72,11 @@ impl Hub {
 fn enqueue_missed_messages(
     session: &mut Session,
     from: u64,
-    feeds: &Feeds,
-    encoder: &mut Encoder,
+    feeds: &ChannelStore,
+    encoder: &mut MessageEncoder,
 ) -> (u64, u64) {
     let (subscriptions, mut out) = session.subscriptions_and_outbox(encoder);
-    let mut budget = WorkBudget::RECOVERY;
+    let mut budget = WorkBudget::PER_RECOVERY;
     for it in subscriptions.iter_mut() {
         it.is_owed |= it.snapshot_end > from;
         if it.is_owed {
@@ -102,10 +102,13 @@ fn resync_after_gap(session: &mut Session, last_seq: u64, owner_stopped: bool) -
         Err(_) => "client_ahead",
     };
     for subscription in &mut session.record.subscriptions {
-        subscription.mark_gap();
+        subscription.mark_messages_missed();
     }
     let last = session.cache.last_seq().max(last_seq);
-    (session.cache, session.replicated_seq, session.writable_seq) =
-        (ResendCache::starting_after(last), None, last);
+    (
+        session.cache,
+        session.replicated_seq,
+        session.last_writable_seq,
+    ) = (ResendCache::starting_after(last), None, last);
     Some(json!({ "gap": { "from_seq_id": last_seq + 1, "to_seq_id": last, "reason": reason } }))
 }

@@ -29,10 +29,13 @@ impl Hub {
         requests: &[SubscriptionRequest],
         role: Role,
     ) -> Result<(), RequestError> {
-        if let Some(index) = requests.iter().position(|it| it.topic.least_role() > role) {
+        if let Some(index) = requests
+            .iter()
+            .position(|it| it.topic.min_required_role() > role)
+        {
             return Err(RequestError::Forbidden(index));
         }
-        let touched = self.touch_session(id);
+        let touched = self.session_for_output(id);
         let old = touched.map(|(session, _)| session.record.subscriptions.as_slice());
         let old = old.unwrap_or_default();
         let topics = requests.iter().map(|request| &request.topic);
@@ -61,13 +64,15 @@ impl Hub {
             let (topic, skips_snapshot) = (request.topic, request.skips_snapshot);
             let (cursor, is_found) = match &request.resume_from {
                 Some(bookmark) => self.feeds.resume_cursor(bookmark),
-                None if topic.channel.has_log() => (
+                None if topic.channel.carries_event_log() => (
                     self.feeds.initial_cursor(topic.channel, skips_snapshot),
                     false,
                 ),
                 None => (Cursor::default(), false),
             };
-            let (session, _) = self.touch_session(id).ok_or(RequestError::NotAuthorized)?;
+            let (session, _) = self
+                .session_for_output(id)
+                .ok_or(RequestError::NotAuthorized)?;
             let (all, channel) = (&mut session.record.subscriptions, topic.channel);
             results.push(if let Some(old) = all.iter().find(|it| it.topic == topic) {
                 json!({ "channel": channel, "subscription_id": old.id, "already": true })
@@ -96,7 +101,7 @@ impl Hub {
         let is_selected = |it: &mut Subscription| {
             requests.is_none_or(|requests| requests.iter().any(|request| request.topic == it.topic))
         };
-        let ended = self.touch_session(id).map(|(session, _)| {
+        let ended = self.session_for_output(id).map(|(session, _)| {
             let all = &mut session.record.subscriptions;
             all.extract_if(.., is_selected).collect::<Vec<_>>()
         });
@@ -104,7 +109,9 @@ impl Hub {
     }
 
     pub(super) fn request_snapshot(&mut self, id: ConnectionId, topic: &Topic) -> RequestOutcome {
-        let (session, encoder) = self.touch_session(id).ok_or(RequestError::NotAuthorized)?;
+        let (session, encoder) = self
+            .session_for_output(id)
+            .ok_or(RequestError::NotAuthorized)?;
         let mut all = session.record.subscriptions.iter_mut();
         let found = all.find(|it| it.topic == *topic && topic.channel.has_snapshot());
         let why = "there is no such subscription with a snapshot";

@@ -7,7 +7,7 @@ use serde_json::json;
 use types::Instant;
 
 use super::{Hub, SWEEP_INTERVAL};
-use crate::limits::address_limit_key;
+use crate::limits::per_address_limit_key;
 use crate::peer_message::RequestKind;
 use crate::session::{AttachmentState, Session};
 use crate::{Action, CloseReason, ConnectionId, PeerLiveness};
@@ -16,20 +16,20 @@ use crate::{Action, CloseReason, ConnectionId, PeerLiveness};
 const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
 const SESSION_SETUP_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long before its credential expires a client is warned.
-const EXPIRY_WARNING_LEAD: Duration = Duration::from_mins(1);
+const CREDENTIAL_EXPIRY_NOTICE: Duration = Duration::from_mins(1);
 /// Maximum total size of the resend caches of all local sessions.
 const MAX_TOTAL_CACHE_BYTES: usize = 256 << 20;
 /// The period over which clients are redirected to the peer after a switchover.
-const REDIRECT_SPREAD: Duration = Duration::from_secs(2);
+const REDIRECT_WINDOW: Duration = Duration::from_secs(2);
 /// The number of clients of one address that are redirected to the peer per period, and that period. The peer allows
 /// three recoveries in ten seconds, and one may need a retry.
 const REDIRECT_RATE_PER_ADDRESS: (u32, Duration) = (2, Duration::from_secs(11));
 
 impl Hub {
     /// The longest time between two redirects of clients to the peer after a switchover.
-    pub const MAX_REDIRECT_GAP: Duration = REDIRECT_RATE_PER_ADDRESS
+    pub const MAX_REDIRECT_INTERVAL: Duration = REDIRECT_RATE_PER_ADDRESS
         .1
-        .saturating_add(REDIRECT_SPREAD.saturating_mul(2));
+        .saturating_add(REDIRECT_WINDOW.saturating_mul(2));
 
     pub(super) fn tick(&mut self) {
         let now = self.encoder.now.at;
@@ -55,7 +55,7 @@ impl Hub {
         let dirty = &mut self.replicas.dirty_sessions;
         dirty.retain(|id| self.sessions.contains_key(id));
         self.recovery_limiters.retain(|_, it| !it.is_idle(now));
-        let wanted = self.required_channels().channels;
+        let wanted = self.subscribed_channels().channels;
         self.feeds.tables.retain(|it, _| wanted.contains_key(it));
     }
 
@@ -91,7 +91,7 @@ impl Hub {
         }
         match &mut connection.credential_expiry {
             Some((end, _)) if *end <= now => return Err(CloseReason::CREDENTIAL_EXPIRED),
-            Some((end, was_warned @ false)) if *end <= now + EXPIRY_WARNING_LEAD => {
+            Some((end, was_warned @ false)) if *end <= now + CREDENTIAL_EXPIRY_NOTICE => {
                 *was_warned = true;
                 self.send_goaway(id, "credential_expiry", 0);
             }
@@ -129,20 +129,20 @@ impl Hub {
     pub(super) fn schedule_redirects(&mut self, at: Option<Instant>) {
         let (now, mut clients_per_address) = (self.encoder.now.at, BTreeMap::<_, u32>::new());
         // Ignore an old switchover request: it did not cause this loss of the active role.
-        let at = at.filter(|at| now.saturating_since(*at) < REDIRECT_SPREAD);
+        let at = at.filter(|at| now.saturating_since(*at) < REDIRECT_WINDOW);
         for connection in self.connections.values_mut() {
             let id = connection.session.as_ref();
             let session = id.and_then(|id| self.sessions.get(id));
             let follows = at.is_some_and(|at| connection.opened_at < at)
                 && session.is_some_and(Session::is_recoverable);
             connection.redirect_at = follows.then(|| {
-                let key = address_limit_key(connection.address);
+                let key = per_address_limit_key(connection.address);
                 let before = clients_per_address.entry(key).or_default();
                 let waves = *before / REDIRECT_RATE_PER_ADDRESS.0;
-                *before += u32::from(!self.config.limits.trusts(connection.address));
-                let wait = u64::try_from(self.encoder.next_random() % REDIRECT_SPREAD.as_millis())
+                *before += u32::from(!self.config.limits.is_trusted_address(connection.address));
+                let wait = u64::try_from(self.encoder.next_random() % REDIRECT_WINDOW.as_millis())
                     .unwrap_or_default();
-                now + (REDIRECT_RATE_PER_ADDRESS.1 + REDIRECT_SPREAD) * waves
+                now + (REDIRECT_RATE_PER_ADDRESS.1 + REDIRECT_WINDOW) * waves
                     + Duration::from_millis(wait)
             });
         }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{SnapshotTiming, Subscription, series_value};
 use crate::budget::WorkBudget;
 use crate::encoder::merge_objects;
-use crate::feed::{ChannelTable, Feeds};
+use crate::feed::{ChannelStore, ChannelTable};
 use crate::session::Outbox;
 use crate::{Backfill, Channel, Role};
 
@@ -18,14 +18,14 @@ impl Subscription {
     /// Appends the pending snapshot to `out`, if the channel's table is available.
     pub(crate) fn emit_pending_snapshot(
         &mut self,
-        feeds: &Feeds,
+        feeds: &ChannelStore,
         out: &mut Outbox<'_>,
         budget: &mut WorkBudget,
     ) {
         if let Some(table) = feeds.tables.get(&self.topic.channel)
             && self.is_owed
             && !self.wants_past
-            && budget.try_examine(self.weight)
+            && budget.try_charge_item(self.weight)
         {
             let shown = self.emit_snapshot(table, Value::Null, None, out);
             budget.charge_filtering(table.rows.len(), self.weight);
@@ -38,7 +38,7 @@ impl Subscription {
     pub(crate) fn emit_snapshot_with_backfill(
         &mut self,
         history: Option<&Backfill>,
-        feeds: &Feeds,
+        feeds: &ChannelStore,
         out: &mut Outbox<'_>,
     ) {
         let Some(table) = feeds.tables.get(&self.topic.channel) else {
@@ -73,7 +73,7 @@ impl Subscription {
         let kind = format!("{}.snapshot", self.topic.channel.as_str());
         let id = format!("s-{}", out.next_seq());
         let mut head = merge_objects(json!({ "id": id, "parts": parts.len() }), more);
-        if self.topic.channel.has_log() {
+        if self.topic.channel.carries_event_log() {
             let as_of = self.cursor.intersection(&table.as_of).last_bookmark();
             head = merge_objects(head, json!({ "as_of": as_of }));
         }

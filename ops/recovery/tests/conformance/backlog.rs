@@ -10,7 +10,7 @@ use crate::harness::{A, Harness, test_row};
 /// Number of log entries after the position from which [`connect_greedy_client`] subscribes.
 const BACKLOG_ENTRIES: u64 = 500;
 /// Number of responses to the requests that `connect_greedy_client` sends.
-const SETUP_RESPONSES: u64 = 5;
+const SETUP_RESPONSE_COUNT: u64 = 5;
 
 /// Returns a node whose log has `BACKLOG_ENTRIES` entries after a position, and that position.
 fn harness_with_backlog() -> (Harness, Value) {
@@ -48,7 +48,7 @@ fn connect_greedy_client(world: &mut Harness, topic: &str, since: &Value) -> Con
 fn backlog_of_a_dead_client_is_processed_in_rounds_and_delays_no_other_client() {
     let (mut world, since) = harness_with_backlog();
     let (good, _) = world.open_session("events");
-    let baseline = world.message_count() + SETUP_RESPONSES;
+    let baseline = world.message_count() + SETUP_RESPONSE_COUNT;
     let id = connect_greedy_client(&mut world, "ha", &since);
     let before = world.message_count();
     world.disconnect(id);
@@ -72,7 +72,7 @@ fn filtered_out_log_entries_count_against_the_work_budget() {
     let mut wanted = world.new_log_entry(A);
     wanted.data["topic"] = json!("alarm");
     world.handle(A, Event::LogAppended(vec![wanted]));
-    let baseline = world.message_count() + SETUP_RESPONSES;
+    let baseline = world.message_count() + SETUP_RESPONSE_COUNT;
     connect_greedy_client(&mut world, "alarm", &since);
     assert!(world.message_count() - baseline < 50);
     world.run_deadlines(Duration::from_secs(1));

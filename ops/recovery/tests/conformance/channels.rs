@@ -119,12 +119,12 @@ fn backfill_of_many_series_is_downsampled_after_failover() {
 fn top_session_ranking_is_sent_only_to_subscriptions_that_request_it() {
     let mut world = Harness::new();
     let (plain, _) = open_and_subscribe(&mut world, &json!({ "channel": "sessions" }));
-    assert!(!world.hubs[A].required_channels().needs_top_sessions);
+    assert!(!world.hubs[A].subscribed_channels().needs_top_sessions);
     let (two, _) = open_and_subscribe(
         &mut world,
         &json!({ "channel": "sessions", "query": { "top": 2, "summary": false } }),
     );
-    assert!(world.hubs[A].required_channels().needs_top_sessions);
+    assert!(world.hubs[A].subscribed_channels().needs_top_sessions);
     let data = [
         json!({ "rank": 1 }),
         json!({ "rank": 2 }),

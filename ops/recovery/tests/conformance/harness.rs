@@ -14,7 +14,7 @@ use types::Instant;
 pub(crate) const A: usize = 0;
 pub(crate) const B: usize = 1;
 pub(crate) const TOKEN_UNKNOWN_ERROR: &str = "Recovery token not found or expired";
-pub(crate) const GAP_ERROR: &str = "Recovery gap expired from resend cache";
+pub(crate) const MESSAGES_EVICTED_ERROR: &str = "Recovery gap expired from resend cache";
 
 #[derive(Default)]
 pub(crate) struct FakeSocket {

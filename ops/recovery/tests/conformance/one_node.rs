@@ -5,7 +5,7 @@ use std::time::Duration;
 use recovery::{Channel, Cursor, Event};
 use serde_json::{Value, json};
 
-use crate::harness::{A, B, GAP_ERROR, Harness, TOKEN_UNKNOWN_ERROR, test_row};
+use crate::harness::{A, B, Harness, MESSAGES_EVICTED_ERROR, TOKEN_UNKNOWN_ERROR, test_row};
 
 const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -106,7 +106,7 @@ fn c34_detached_session_expires_after_30_seconds() {
 
 #[test]
 fn c36_recovery_replays_1000_missed_messages_but_fails_at_1001() {
-    for (missed, error) in [(1_000, Value::Null), (1_001, GAP_ERROR.into())] {
+    for (missed, error) in [(1_000, Value::Null), (1_001, MESSAGES_EVICTED_ERROR.into())] {
         let mut world = Harness::new();
         let (id, token) = world.open_session("events");
         world.disconnect(id);

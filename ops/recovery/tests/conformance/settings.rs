@@ -5,7 +5,7 @@ use std::time::Duration;
 use recovery::{Channel, Cursor, Event, PeerLiveness, ReplicationMode};
 use serde_json::json;
 
-use crate::harness::{A, B, GAP_ERROR, Harness, TOKEN_UNKNOWN_ERROR, test_row};
+use crate::harness::{A, B, Harness, MESSAGES_EVICTED_ERROR, TOKEN_UNKNOWN_ERROR, test_row};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -30,7 +30,10 @@ fn resend_cache_respects_the_configured_message_and_byte_limits() {
         world.disconnect(id);
         world.log_events(kept + 1);
         world.run_deadlines(Duration::from_millis(20));
-        assert_eq!(world.recover(A, &token, 3).1["error"], GAP_ERROR);
+        assert_eq!(
+            world.recover(A, &token, 3).1["error"],
+            MESSAGES_EVICTED_ERROR
+        );
         assert_eq!(
             world.recover(A, &token, 4).1["buffered_messages_count"],
             kept
@@ -63,7 +66,7 @@ fn with_replication_off_replicas_expire_but_handover_still_works() {
     world.configure(|it| it.replication = ReplicationMode::Off);
     world.advance_time(32 * SECOND);
     assert_eq!(world.hubs[B].stats().replicas, 0);
-    assert_eq!(world.hubs[A].stats().unreplicated, 1);
+    assert_eq!(world.hubs[A].stats().unreplicated_sessions, 1);
     let (id, response) = world.recover(B, &token, 4);
     assert_eq!(
         (&response["previous_node"], &response["durability"]),
@@ -96,7 +99,7 @@ fn recovery_waits_for_the_owner_for_the_configured_time() {
 #[test]
 fn recoveries_per_address_are_limited_to_the_configured_number() {
     let mut world = Harness::new();
-    world.configure(|it| it.max_recoveries = 5);
+    world.configure(|it| it.max_recoveries_per_address = 5);
     let guess = json!("1f0c7c5e-90bb-4d0e-9d37-0e6f1c2a4b55");
     for error in [TOKEN_UNKNOWN_ERROR; 5]
         .into_iter()

@@ -28,7 +28,7 @@ pub(in crate::web) const MAX_OFFSET: u64 = 10_000;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay before serving a page at a large offset. Such a page reads all preceding rows on the shared server thread, so
 /// other clients need time in between.
-const DEEP_PAGE_DELAY: Duration = Duration::from_millis(10);
+const LARGE_OFFSET_PAGE_DELAY: Duration = Duration::from_millis(10);
 
 pub(in crate::web) async fn handle_rest_call(
     state: Arc<HttpState>,
@@ -36,7 +36,7 @@ pub(in crate::web) async fn handle_rest_call(
     request: Request,
 ) -> Response {
     let started = state.context.clock.now();
-    let _counted = state.context.calls.subscribe();
+    let _counted = state.context.calls_in_progress.subscribe();
     let caller = match state.authenticate_caller(&request) {
         Ok(caller) => caller,
         // Unauthenticated requests get no span, because they could flood the collector.
@@ -66,7 +66,7 @@ pub(in crate::web) async fn handle_rest_call(
     if response.status().is_server_error() {
         span.record("otel.status_code", "error");
     }
-    state.context.port.record_call(CompletedCall {
+    state.context.node_services.record_call(CompletedCall {
         method: route.method.as_str(),
         route: &path,
         status,
@@ -130,7 +130,7 @@ async fn execute_route(
         }
         RouteKind::Conditional => require_base_revision(&head.headers, &mut fields)?,
         RouteKind::ToActive if node.is_none() => {
-            node = peer_if_active(state, &caller, fields.get("group")).await;
+            node = active_peer_name(state, &caller, fields.get("group")).await;
         }
         RouteKind::Plain | RouteKind::Tagged | RouteKind::ToActive => {}
     }
@@ -141,7 +141,8 @@ async fn execute_route(
         RouteKind::Plain | RouteKind::ToActive => None,
         RouteKind::Pages | RouteKind::PagesBack => {
             let is_from_end = route.call.kind == RouteKind::PagesBack;
-            let has_more = cut_to_page(&mut reply, route.call.list, is_from_end, (offset, limit));
+            let has_more =
+                truncate_to_page(&mut reply, route.call.list, is_from_end, (offset, limit));
             (has_more && offset + limit <= MAX_OFFSET)
                 .then(|| (header::LINK, next_page_link(route, query, offset + limit)))
         }
@@ -170,8 +171,8 @@ async fn prepare_page(
         ProblemDetails::invalid(&format!("limit must be a number from 1 to {MAX_PAGE_ROWS}"))
     })?;
     if offset + limit > MAX_PAGE_ROWS {
-        let _next = state.deep_page_lock.lock().await;
-        tokio::time::sleep(DEEP_PAGE_DELAY).await;
+        let _next = state.large_offset_page_lock.lock().await;
+        tokio::time::sleep(LARGE_OFFSET_PAGE_DELAY).await;
     }
     // One extra row shows whether there is another page.
     fields.insert("limit".to_owned(), (offset + limit + 1).into());
@@ -179,12 +180,12 @@ async fn prepare_page(
 }
 
 /// The peer's name if only the peer is active for `group`. Otherwise `None`, and this node handles the request.
-async fn peer_if_active(
+async fn active_peer_name(
     state: &HttpState,
     caller: &Caller,
     group: Option<&Value>,
 ) -> Option<String> {
-    let (slot, no_fields) = (&state.context.slot, Map::new());
+    let (slot, no_fields) = (&state.context.backend_slot, Map::new());
     let ha = routes::call_by_name(slot, (caller.clone(), None), "ShowHa", &no_fields).await;
     let ha = ha.ok()?;
     let peer = ha.pointer("/peer/name")?;
@@ -204,7 +205,7 @@ async fn call_route_rpc(
     caller_and_node: (Caller, Option<String>),
     fields: &Map<String, Value>,
 ) -> Result<Value, ProblemDetails> {
-    let slot = &state.context.slot;
+    let slot = &state.context.backend_slot;
     let is_commit = route.call.kind == RouteKind::Conditional;
     let reply = routes::call_by_name(slot, caller_and_node.clone(), route.call.name, fields).await;
     let refusal = match reply {
@@ -309,7 +310,7 @@ fn require_base_revision(
 }
 
 /// Reduces the array `list` in `reply` to one page. Returns whether more rows follow.
-fn cut_to_page(
+fn truncate_to_page(
     reply: &mut Value,
     list: &str,
     is_from_end: bool,

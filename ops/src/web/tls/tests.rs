@@ -46,7 +46,7 @@ fn certificate_from_1970_is_replaced_only_after_a_delay_once_the_clock_is_set() 
         .unwrap();
     assert_eq!(running.leaf_der, first);
     running
-        .renew_if_invalid(NOW_UNIX_S, Instant::START + REPLACEMENT_DELAY)
+        .renew_if_invalid(NOW_UNIX_S, Instant::START + INVALID_CERTIFICATE_GRACE)
         .unwrap();
     assert_ne!(running.leaf_der, first);
     assert_eq!(

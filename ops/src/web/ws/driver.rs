@@ -10,7 +10,7 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use recovery::{
-    Action, ClockReading, ConnectionId, Event, Hub, HubStats, Principal, RequiredChannels, Role,
+    Action, ClockReading, ConnectionId, Event, Hub, HubStats, Principal, Role, SubscribedChannels,
 };
 use runtime::{Clock, Mailbox, MailboxSender, watch};
 use tokio::sync::oneshot;
@@ -43,7 +43,7 @@ pub(in crate::web) struct HubDriver {
     /// Peer requests and backfill queries in progress. Each yields its result as a hub event.
     pending_queries: FuturesUnordered<BoxFuture<'static, Event>>,
     peer_replies: BTreeMap<u64, oneshot::Sender<Vec<u8>>>,
-    required_channels: watch::Sender<RequiredChannels>,
+    required_channels: watch::Sender<SubscribedChannels>,
     /// Whether the hub has no connection, session or replica.
     is_idle: bool,
     poll_at: Instant,
@@ -95,9 +95,9 @@ impl HubDriver {
     pub(in crate::web) fn new(
         context: &Arc<ServerContext>,
         status: watch::Sender<ServerStatus>,
-    ) -> Result<(Self, watch::Receiver<RequiredChannels>), String> {
+    ) -> Result<(Self, watch::Receiver<SubscribedChannels>), String> {
         let settings = context.settings();
-        let (required_channels, receiver) = watch::channel(RequiredChannels::default());
+        let (required_channels, receiver) = watch::channel(SubscribedChannels::default());
         let seed = random_secret().ok_or("the system random number generator failed")?;
         let driver = Self {
             context: Arc::clone(context),
@@ -153,31 +153,31 @@ impl HubDriver {
         self.last_id += 1;
         let id = ConnectionId(self.last_id);
         if name.send(id).is_ok() {
-            self.refresh_if_idle();
+            self.refresh_idle_hub();
             self.sockets.insert(id, socket);
             self.handle_event(Event::Opened(id, address));
-            self.leave_idle_if_used();
+            self.resume_polling_if_in_use();
         }
     }
 
     fn handle_peer_request(&mut self, request: &[u8], answer: oneshot::Sender<Vec<u8>>) {
         if let Ok(request) = serde_json::from_slice(request) {
-            self.refresh_if_idle();
+            self.refresh_idle_hub();
             self.last_id += 1;
             self.peer_replies.insert(self.last_id, answer);
             self.handle_event(Event::PeerRequestReceived(self.last_id, request));
-            self.leave_idle_if_used();
+            self.resume_polling_if_in_use();
         }
     }
 
     /// Updates an idle hub with the peer's liveness and the settings, because its copy of them can be a second old.
-    fn refresh_if_idle(&mut self) {
+    fn refresh_idle_hub(&mut self) {
         if self.is_idle {
             self.update_node_state();
         }
     }
 
-    fn leave_idle_if_used(&mut self) {
+    fn resume_polling_if_in_use(&mut self) {
         if self.is_idle && !is_hub_unused(&self.hub.stats()) {
             (self.is_idle, self.poll_at) = (false, Instant::START);
         }
@@ -192,7 +192,7 @@ impl HubDriver {
         if clock.now() >= self.access_check_at {
             self.access_check_at = clock.now() + ACCESS_CHECK_INTERVAL;
             for id in self.hub.principal_ids() {
-                let holder = self.context.port.client_by_id(&id);
+                let holder = self.context.node_services.client_by_id(&id);
                 let updated = holder.map(|it| to_principal(it, clock));
                 self.handle_event(Event::PrincipalUpdated(id, updated));
             }
@@ -201,7 +201,7 @@ impl HubDriver {
             self.status.send_modify(|status| status.hub_stats = stats);
         }
         self.required_channels
-            .send_if_changed(self.hub.required_channels());
+            .send_if_changed(self.hub.subscribed_channels());
         self.poll_at = if self.is_idle {
             clock.next_tick(IDLE_POLL_INTERVAL)
         } else {
@@ -210,8 +210,8 @@ impl HubDriver {
     }
 
     fn update_node_state(&mut self) {
-        self.handle_event(Event::Peer(self.context.port.peer_liveness()));
-        let switched_over_at = self.context.port.switched_over_at();
+        self.handle_event(Event::Peer(self.context.node_services.peer_liveness()));
+        let switched_over_at = self.context.node_services.switched_over_at();
         if std::mem::replace(&mut self.switched_over_at, switched_over_at) != switched_over_at {
             self.handle_event(Event::SwitchedOver(switched_over_at));
         }
@@ -245,7 +245,7 @@ impl HubDriver {
                 return None;
             }
             Action::SendPeerRequest(number, request) => {
-                let port = Arc::clone(&self.context.port);
+                let port = Arc::clone(&self.context.node_services);
                 let asked = async move {
                     let request = serde_json::to_vec(&request).ok()?;
                     serde_json::from_slice(&port.send_to_peer(request).await.ok()?).ok()
@@ -268,7 +268,7 @@ impl HubDriver {
                 return None;
             }
             Action::AuditRecovery(attempt) => {
-                self.context.port.record_recovery(&attempt);
+                self.context.node_services.record_recovery(&attempt);
                 return None;
             }
         };

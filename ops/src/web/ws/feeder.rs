@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::BoxStream;
-use recovery::{Channel, Cursor, Entry, Event, RequiredChannels, Row};
+use recovery::{Channel, Cursor, Entry, Event, Row, SubscribedChannels};
 use runtime::watch;
 
 use super::snapshots::SnapshotSource;
@@ -15,7 +15,7 @@ use crate::web::context::ServerContext;
 const POLL_INTERVAL_MS: u64 = 1_000;
 /// The minimum pause between two rankings of the busiest sessions: as a duration, and as a multiple of the last
 /// ranking's duration. Each ranking makes the processors scan their tables.
-const RANKING_INTERVAL: (Duration, u32) = (Duration::from_secs(5), 50);
+const TOP_SESSIONS_MIN_PAUSE: (Duration, u32) = (Duration::from_secs(5), 50);
 
 type EventLogStream = BoxStream<'static, Vec<Entry>>;
 
@@ -36,7 +36,7 @@ impl<'a> HubFeeder<'a> {
             log_cursor: watch::Sender::default(),
             top_sessions: watch::Sender::default(),
         };
-        let mut log = context.port.event_log();
+        let mut log = context.node_services.event_log();
         let existing = log.next().await.unwrap_or_default();
         feeder.forward_entries(existing).await;
         (feeder, log)
@@ -45,12 +45,12 @@ impl<'a> HubFeeder<'a> {
     pub(in crate::web) async fn run(
         &self,
         log: EventLogStream,
-        wanted: watch::Receiver<RequiredChannels>,
+        wanted: watch::Receiver<SubscribedChannels>,
     ) {
         tokio::join!(
             self.follow_log(log),
             self.poll_channels(wanted.clone()),
-            self.rank_sessions_loop(wanted)
+            self.poll_top_sessions(wanted)
         );
     }
 
@@ -66,7 +66,7 @@ impl<'a> HubFeeder<'a> {
         }
     }
 
-    async fn poll_channels(&self, mut wanted: watch::Receiver<RequiredChannels>) {
+    async fn poll_channels(&self, mut wanted: watch::Receiver<SubscribedChannels>) {
         let clock = self.context.clock;
         let mut last = clock.unix_millis() / POLL_INTERVAL_MS;
         while wanted.wait_for(|it| !it.channels.is_empty()).await.is_ok() {
@@ -85,13 +85,13 @@ impl<'a> HubFeeder<'a> {
         }
     }
 
-    async fn rank_sessions_loop(&self, mut wanted: watch::Receiver<RequiredChannels>) {
+    async fn poll_top_sessions(&self, mut wanted: watch::Receiver<SubscribedChannels>) {
         let clock = self.context.clock;
         while wanted.wait_for(|it| it.needs_top_sessions).await.is_ok() {
             let started = clock.now();
             self.top_sessions
                 .send(SnapshotSource(self.context).top_session_rows().await);
-            let (minimum, factor) = RANKING_INTERVAL;
+            let (minimum, factor) = TOP_SESSIONS_MIN_PAUSE;
             let pause = minimum.max((clock.now() - started).saturating_mul(factor));
             tokio::time::sleep(pause).await;
             if !wanted.get().needs_top_sessions {

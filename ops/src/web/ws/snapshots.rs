@@ -18,10 +18,10 @@ use crate::web::rest::routes;
 
 /// The wait for an API call's reply, and how many such waits are allowed while the node is reachable, so that a slow
 /// node keeps its rows.
-const CALL_TIMEOUT_AND_WAITS: (Duration, u32) = (Duration::from_millis(250), 20);
+const CALL_TIMEOUT_AND_ATTEMPTS: (Duration, u32) = (Duration::from_millis(250), 20);
 
 /// The event types, all called `name`, for a row whose every change is sent to clients without conflation.
-const fn unconflated_events(name: &'static str) -> RowEventTypes {
+const fn unconflated_event_types(name: &'static str) -> RowEventTypes {
     RowEventTypes {
         added: name,
         changed: name,
@@ -30,10 +30,10 @@ const fn unconflated_events(name: &'static str) -> RowEventTypes {
     }
 }
 
-const fn conflated_events(name: &'static str) -> RowEventTypes {
+const fn conflated_event_types(name: &'static str) -> RowEventTypes {
     RowEventTypes {
         is_conflated: true,
-        ..unconflated_events(name)
+        ..unconflated_event_types(name)
     }
 }
 
@@ -70,13 +70,15 @@ impl SnapshotSource<'_> {
         let caller = Caller::administrator("the API's channels".to_owned());
         let empty = Map::new();
         let fields = fields.as_object().unwrap_or(&empty);
-        let pending = routes::call_by_name(&self.0.slot, (caller, node), call, fields);
+        let pending = routes::call_by_name(&self.0.backend_slot, (caller, node), call, fields);
         let mut pending = std::pin::pin!(pending);
-        for _ in 0..CALL_TIMEOUT_AND_WAITS.1 {
-            if let Ok(answer) = tokio::time::timeout(CALL_TIMEOUT_AND_WAITS.0, &mut pending).await {
+        for _ in 0..CALL_TIMEOUT_AND_ATTEMPTS.1 {
+            if let Ok(answer) =
+                tokio::time::timeout(CALL_TIMEOUT_AND_ATTEMPTS.0, &mut pending).await
+            {
                 return answer.ok();
             }
-            if is_elsewhere && self.0.port.peer_liveness() != PeerLiveness::Reachable {
+            if is_elsewhere && self.0.node_services.peer_liveness() != PeerLiveness::Reachable {
                 break;
             }
         }
@@ -99,7 +101,7 @@ impl SnapshotSource<'_> {
         for shelved in [false, true] {
             let request = json!({ "shelved": shelved });
             let reply = self.call_node(None, "ShowAlarms", &request).await?;
-            let event_types = unconflated_events("alarm.updated");
+            let event_types = unconflated_event_types("alarm.updated");
             let row = |it: &Value| Row {
                 key: string_field(it, "id"),
                 event_types,
@@ -111,7 +113,7 @@ impl SnapshotSource<'_> {
     }
 
     async fn cluster_rows(&self) -> Option<Vec<Row>> {
-        const UPDATED: RowEventTypes = unconflated_events("cluster.updated");
+        const UPDATED: RowEventTypes = unconflated_event_types("cluster.updated");
         let mut rows = Vec::new();
         for (node, reply) in self.call_both_nodes("ShowHa", &Value::Null).await {
             let mut add = |kind: &str, event_types, data| {
@@ -127,7 +129,11 @@ impl SnapshotSource<'_> {
             add("verdict", UPDATED, select_fields(&ha, "verdict checks"));
             add("leader", UPDATED, select_fields(&ha, "leaders"));
             let data = select_fields(&ha, "sessions session_lag_ms links");
-            add("replication", conflated_events("cluster.replication"), data);
+            add(
+                "replication",
+                conflated_event_types("cluster.replication"),
+                data,
+            );
         }
         let history = self.call_node(None, "ShowHaHistory", &Value::Null).await?;
         let event_types = RowEventTypes {
@@ -146,7 +152,7 @@ impl SnapshotSource<'_> {
     }
 
     async fn config_rows(&self) -> Option<Vec<Row>> {
-        let event_types = unconflated_events("config.running");
+        let event_types = unconflated_event_types("config.running");
         let row = |(key, reply): (String, Option<Value>)| {
             let data = select_fields(&reply?, "node config_revision");
             Some(new_row(key, event_types, data))
@@ -160,7 +166,7 @@ impl SnapshotSource<'_> {
         let version = self.call_node(None, "ShowVersion", &Value::Null).await?;
         Some(vec![Row {
             key: "node".to_owned(),
-            event_types: unconflated_events("system.notice"),
+            event_types: unconflated_event_types("system.notice"),
             data: select_fields(&version, "node router version"),
         }])
     }

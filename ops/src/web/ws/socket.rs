@@ -69,7 +69,7 @@ async fn serve_websocket(state: &HttpState, socket: WebSocket, address: IpAddr) 
         _close_on_drop: open,
     };
     let opened = DriverMessage::Opened(address, handle, id_sender);
-    context.driver.send(opened).await.ok()?;
+    context.hub_mailbox.send(opened).await.ok()?;
     let (id, (mut sink, mut stream)) = (id_receiver.await.ok()?, socket.split());
     let close_timeout = async {
         let _dropped = closed.await;
@@ -111,7 +111,7 @@ async fn read_frames(
             Some(Ok(Message::Text(text))) => {
                 let request = recovery::Request::parse(&text);
                 let credential = request.credential();
-                let holder = credential.and_then(|it| state.redeem_credential(it));
+                let holder = credential.and_then(|it| state.authenticate_ws_credential(it));
                 let principal = holder.map(|holder| to_principal(holder, state.context.clock));
                 Event::ClientRequest(id, request, principal)
             }

@@ -1,6 +1,6 @@
 //! Fuzzes the parsers of address lists, stored address-set copies and DNS responses with the same bytes.
 
-use config::fetched::copy::{self, Origin};
+use config::fetched::copy::{self, FetchInfo};
 use config::fetched::dns::{Query, Response, TYPE_A, TYPE_AAAA};
 use config::fetched::list::ListParser;
 
@@ -23,10 +23,11 @@ pub fn run(data: &[u8]) {
 
     let mut ranges = Vec::new();
     let _keeps_the_valid_ranges = copy::decode_ranges(data, &mut ranges);
-    let (origin, ranges) = copy::read_copy(data).unwrap_or((Origin::default(), ranges));
+    let (origin, ranges) =
+        copy::read_address_set_file(data).unwrap_or((FetchInfo::default(), ranges));
     let mut file = Vec::new();
-    copy::write_copy(&mut file, &origin, &ranges).unwrap();
-    assert_eq!(copy::read_copy(&file), Ok((origin, ranges)));
+    copy::write_address_set_file(&mut file, &origin, &ranges).unwrap();
+    assert_eq!(copy::read_address_set_file(&file), Ok((origin, ranges)));
 
     for kind in [TYPE_A, TYPE_AAAA] {
         let query = Query::new(7, "a.example", kind).unwrap();

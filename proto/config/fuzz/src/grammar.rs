@@ -56,11 +56,11 @@ pub fn run(data: &[u8]) {
             == problems.error_count() + problems.warning_count()
     );
     for problem in problems.listed() {
-        assert!(is_short_and_explained(problem), "{problem}");
+        assert!(has_bounded_text_and_advice(problem), "{problem}");
     }
 }
 
-fn is_short_and_explained(problem: &Problem) -> bool {
+fn has_bounded_text_and_advice(problem: &Problem) -> bool {
     let value = problem.value.as_deref().unwrap_or_default();
     let is_explained = !problem.reason.is_empty() && !problem.next_step.is_empty();
     is_explained && value.chars().count() <= 81 && problem.path.chars().count() <= MAX_PATH_CHARS

@@ -8,7 +8,8 @@ use toml::de::DeTable;
 
 use super::file::{Located, SourceFile, Table};
 use super::{
-    Bootstrap, FastPathChoice, HaLink, Member, MemberKind, PortChoice, StoreChoice, part, policy,
+    Bootstrap, FastPathChoice, HaLink, Member, MemberKind, SocketKindChoice, StoreChoice, part,
+    policy,
 };
 use crate::problem::Problem;
 use crate::schema::InvalidValue;
@@ -59,9 +60,9 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut SourceFile<'_>) -> O
         OPTIONAL_PATH_KEYS.map(|key| part::read_path(&mut root, file, key));
     let unchecked = root.read_strings(file, "unchecked-devices");
     let store: Option<StoreChoice> = part::read_keyword(&mut root, file, "store");
-    let port: Option<PortChoice> = part::read_keyword(&mut root, file, "port");
+    let port: Option<SocketKindChoice> = part::read_keyword(&mut root, file, "port");
     let fast_path: Option<FastPathChoice> = part::read_keyword(&mut root, file, "fast-path");
-    let replication_queue = part::read_replication_queue(&mut root, file);
+    let replication_queue_len = part::read_replication_queue(&mut root, file);
     let rtt_ms = part::read_rtt_ms(&mut root, file);
     let election_timeout = part::read_election_timeout(&mut root, file);
     let security = part::read_security(&mut root, file);
@@ -74,20 +75,20 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut SourceFile<'_>) -> O
     check_links(&links, file);
     let local = node.and_then(|node| local_member(&node, &members, file));
     if let Some(local) = &local {
-        check_role(&root, local, &members, file);
+        check_keys_for_member_kind(&root, local, &members, file);
     }
     root.report_unknown_keys(file);
     Some(Bootstrap {
         cluster: cluster?.value,
         router: router?.value,
-        local: local?.id,
+        local_id: local?.id,
         api_socket: api_socket_path(api_socket, &data_directory.as_ref()?.value, file),
         data_directory: data_directory?.value,
         configuration: configuration.map(|path| path.value),
         frr_directory: frr_directory
             .map_or_else(|| DEFAULT_FRR_DIRECTORY.into(), |path| path.value),
         dnsmasq_program: dnsmasq.map_or_else(|| DEFAULT_DNSMASQ_PROGRAM.into(), |path| path.value),
-        unchecked_devices: unchecked.iter().map(|it| it.value.to_owned()).collect(),
+        devices_without_link_checks: unchecked.iter().map(|it| it.value.to_owned()).collect(),
         members: sorted_by_id(members),
         membership_version: membership_version.unwrap_or_default(),
         ha_links: links.into_iter().map(|link| link.value).collect(),
@@ -95,9 +96,9 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut SourceFile<'_>) -> O
         without_quorum,
         security: security?,
         store: store.unwrap_or_default(),
-        port: port.unwrap_or_default(),
+        socket_kind: port.unwrap_or_default(),
         fast_path: fast_path.unwrap_or_default(),
-        replication_queue,
+        replication_queue_len,
         rtt_ms: rtt_ms.unwrap_or_default(),
         election_timeout,
     })
@@ -142,7 +143,11 @@ fn check_members(root: &Table<'_>, members: &[Located<Member>], file: &mut Sourc
         let of_kind = members.iter().filter(|member| member.value.kind == kind);
         for extra in of_kind.skip(limit) {
             let reason = format!("a cluster has {noun} at most");
-            file.reject(&extra.with(&extra.value.name), reason, "remove the member");
+            file.report_invalid_value(
+                &extra.with_value(&extra.value.name),
+                reason,
+                "remove the member",
+            );
         }
     }
     let (mut ids, mut names) = (BTreeSet::new(), BTreeSet::new());
@@ -151,17 +156,21 @@ fn check_members(root: &Table<'_>, members: &[Located<Member>], file: &mut Sourc
         if !ids.insert(member.value.id) {
             let reason = "another member has this id";
             let next_step = "give each member a unique id";
-            file.reject(&member.with(member.value.id), reason, next_step);
+            file.report_invalid_value(&member.with_value(member.value.id), reason, next_step);
         }
         if !names.insert(&member.value.name) {
             let reason = "another member has this name";
             let next_step = "use a unique value";
-            file.reject(&member.with(&member.value.name), reason, next_step);
+            file.report_invalid_value(&member.with_value(&member.value.name), reason, next_step);
         }
         for address in &member.value.addresses {
             if !addresses.insert(*address) {
                 let reason = "this address is listed twice";
-                file.reject(&member.with(address), reason, "use a unique value");
+                file.report_invalid_value(
+                    &member.with_value(address),
+                    reason,
+                    "use a unique value",
+                );
             }
         }
     }
@@ -173,11 +182,19 @@ fn check_links(links: &[Located<HaLink>], file: &mut SourceFile<'_>) {
     for link in links {
         if !names.insert(&link.value.name) {
             let reason = "another HA link has this name";
-            file.reject(&link.with(&link.value.name), reason, "use a unique value");
+            file.report_invalid_value(
+                &link.with_value(&link.value.name),
+                reason,
+                "use a unique value",
+            );
         }
         if !ends.insert(link.value.local) {
             let reason = "another HA link has this local end";
-            file.reject(&link.with(link.value.local), reason, "use a unique value");
+            file.report_invalid_value(
+                &link.with_value(link.value.local),
+                reason,
+                "use a unique value",
+            );
         }
     }
 }
@@ -192,13 +209,13 @@ fn local_member(
         let names: Vec<_> = members.iter().map(|it| it.value.name.as_str()).collect();
         let reason = "no member has this name";
         let next_step = format!("write one of {}", excerpt(&names.join(", ")));
-        file.reject(node, reason, next_step);
+        file.report_invalid_value(node, reason, next_step);
     }
     local.map(|member| member.value.clone())
 }
 
 /// Checks that a paired node has the keys it needs, and that the witness has none that apply only to nodes.
-fn check_role(
+fn check_keys_for_member_kind(
     root: &Table<'_>,
     local: &Member,
     members: &[Located<Member>],

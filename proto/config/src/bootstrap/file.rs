@@ -34,7 +34,7 @@ impl<T> Located<T> {
     }
 
     /// Gives `value` the same path and position.
-    pub(super) fn with<U>(&self, value: U) -> Located<U> {
+    pub(super) fn with_value<U>(&self, value: U) -> Located<U> {
         let (path, at) = (self.path.clone(), self.at);
         Located { value, path, at }
     }
@@ -90,7 +90,7 @@ impl<'a> SourceFile<'a> {
     }
 
     /// Reports the value `given` as invalid for `reason`, with the suggested fix `next_step`.
-    pub(super) fn reject<T: ToString>(
+    pub(super) fn report_invalid_value<T: ToString>(
         &mut self,
         given: &Located<T>,
         reason: impl Into<String>,

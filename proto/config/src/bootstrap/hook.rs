@@ -75,7 +75,7 @@ pub(super) fn read_hook(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Opti
         return None;
     };
     if !program.value.starts_with('/') {
-        file.reject(program, "it is not an absolute path", example);
+        file.report_invalid_value(program, "it is not an absolute path", example);
     }
     for word in command.iter().filter(|it| it.value.contains('\0')) {
         let fault = InvalidValue::new("it contains a NUL character", "remove the character");
@@ -97,7 +97,7 @@ fn read_hook_user(table: &mut Table<'_>, file: &mut SourceFile<'_>) -> Option<St
     let is_separator = |it: char| it.is_control() || it.is_whitespace() || it == ':';
     if !(1..=255).contains(&given.value.len()) || given.value.contains(is_separator) {
         let next = "write the name of a local account, such as user = \"nobody\"";
-        file.reject(&given, "it is not a user name", next);
+        file.report_invalid_value(&given, "it is not a user name", next);
     }
     Some(given.value.to_owned())
 }

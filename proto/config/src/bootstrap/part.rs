@@ -52,7 +52,7 @@ pub(super) fn read_path(
 ) -> Option<Located<PathBuf>> {
     let given = table.read_string(file, key)?;
     if given.value.is_empty() {
-        file.reject(&given, "it is empty", "write a path");
+        file.report_invalid_value(&given, "it is empty", "write a path");
         return None;
     }
     Some(given.map(PathBuf::from))
@@ -69,7 +69,7 @@ pub(super) fn read_bounded_u32(
     let value = given.value.try_into().ok().filter(|it| range.contains(it));
     if value.is_none() {
         let reason = format!("it is outside {}–{}", range.start(), range.end());
-        file.reject(&given, reason, next_step);
+        file.report_invalid_value(&given, reason, next_step);
     }
     value
 }
@@ -83,7 +83,7 @@ fn parse_endpoint(file: &mut SourceFile<'_>, given: &Located<&str>) -> Option<So
         Ok(address) if address.ip().is_multicast() => "it is a multicast address",
         Ok(address) => return Some(address),
     };
-    file.reject(given, reason, next_step);
+    file.report_invalid_value(given, reason, next_step);
     None
 }
 
@@ -101,7 +101,7 @@ pub(super) fn read_membership_version(
     if membership_version.is_none() {
         let reason = "it is not a membership version";
         let next_step = "leave it as `tandem` wrote it, or remove the table [membership]";
-        file.reject(&given, reason, next_step);
+        file.report_invalid_value(&given, reason, next_step);
     }
     membership_version
 }
@@ -116,7 +116,7 @@ pub(super) fn read_member(
     }
     let id = id.filter(|id| {
         if id.value == 0 {
-            file.reject(id, "id 0 is reserved", "write a number from 1 to 255");
+            file.report_invalid_value(id, "id 0 is reserved", "write a number from 1 to 255");
         }
         id.value != 0
     });
@@ -135,7 +135,7 @@ pub(super) fn read_member(
     }
     if let Some(extra) = texts.get(MAX_MEMBER_ADDRESSES) {
         let reason = format!("a member has {MAX_MEMBER_ADDRESSES} addresses at most");
-        file.reject(extra, reason, "keep the best ones");
+        file.report_invalid_value(extra, reason, "keep the best ones");
     }
     let member = id.zip(name).zip(kind).map(|((id, name), kind)| Member {
         id: NodeId(id.value),
@@ -181,7 +181,7 @@ pub(super) fn read_ha_link(
         if is_mixed_family || link.local == link.remote {
             let reason = "local and remote are not two ends of one link";
             let next_step = "write two different addresses of the same IP version";
-            file.reject(&given.with(&given.value.name), reason, next_step);
+            file.report_invalid_value(&given.with_value(&given.value.name), reason, next_step);
         }
         !is_mixed_family
     });
@@ -193,7 +193,7 @@ pub(super) fn check_link_count(links: &[Located<HaLink>], file: &mut SourceFile<
     if let Some(extra) = links.get(MAX_HA_LINKS) {
         let reason = format!("two nodes have {MAX_HA_LINKS} HA links at most");
         let next_step = "keep the most independent ones";
-        file.reject(&extra.with(&extra.value.name), reason, next_step);
+        file.report_invalid_value(&extra.with_value(&extra.value.name), reason, next_step);
     }
 }
 
@@ -236,7 +236,7 @@ pub(super) fn read_security(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> 
         (Some(mut tls), lab) => {
             if let Some(lab) = lab {
                 let reason = "there is a [tls] table as well";
-                file.reject(&lab, reason, "keep one of the two");
+                file.report_invalid_value(&lab, reason, "keep one of the two");
             }
             let mut needed = |key| {
                 let path = read_path(&mut tls, file, key);
@@ -258,7 +258,7 @@ pub(super) fn read_security(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> 
         }
         (None, Some(_)) => {
             if let Some(key) = heartbeat_key {
-                file.reject(
+                file.report_invalid_value(
                     &key.map(|path| path.display().to_string()),
                     "it has no effect with insecure-lab",
                     "remove one of the two",

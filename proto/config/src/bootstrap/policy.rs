@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use super::file::{Located, SourceFile, Table};
-use super::{HaLink, Member, WithoutQuorum, part};
+use super::{HaLink, Member, WithoutQuorumPolicy, part};
 use crate::keyword::Keyword;
 use crate::schema::{InvalidValue, Kind};
 
@@ -37,9 +37,9 @@ pub(super) fn read_quorum_policy(
     members: &[Located<Member>],
     links: &[Located<HaLink>],
     file: &mut SourceFile<'_>,
-) -> WithoutQuorum {
+) -> WithoutQuorumPolicy {
     let Some(mut table) = root.read_table(file, "ha") else {
-        return WithoutQuorum::Freeze;
+        return WithoutQuorumPolicy::Freeze;
     };
     let choice = part::read_keyword(&mut table, file, "without-quorum");
     let hold_time = table.read_string(file, "hold-time");
@@ -47,13 +47,13 @@ pub(super) fn read_quorum_policy(
     let texts = table.read_strings(file, "anchors");
     let tie_breakers = read_tie_breakers(&texts, members, links, file);
     let wanted = match choice {
-        None | Some(QuorumPolicyKeyword::Freeze) => WithoutQuorum::Freeze,
+        None | Some(QuorumPolicyKeyword::Freeze) => WithoutQuorumPolicy::Freeze,
         Some(QuorumPolicyKeyword::Survive) => {
             if texts.is_empty() {
                 let next_step = "write anchors = [\"192.0.2.254\"]: neighbours that answer to ping";
                 table.report_if_missing(file, "anchors", next_step);
             }
-            WithoutQuorum::ForceQuorum {
+            WithoutQuorumPolicy::ForceQuorum {
                 hold_time: hold.unwrap_or(DEFAULT_HOLD_TIME),
                 tie_breakers,
             }
@@ -83,7 +83,7 @@ fn read_hold_time(given: &Located<&str>, file: &mut SourceFile<'_>) -> Option<Du
         Some(_) => "it is outside 2s–1h",
         None => "it is not a number followed by s, m or h",
     };
-    file.reject(given, reason, next_step);
+    file.report_invalid_value(given, reason, next_step);
     None
 }
 
@@ -116,10 +116,12 @@ fn read_tie_breakers(
     for text in texts {
         let fault = match text.value.parse::<IpAddr>() {
             Err(_) => Kind::Address.check(text.value).err(),
-            Ok(address) => tie_breaker_fault(address, &ours, &tie_breakers).or_else(|| {
-                tie_breakers.push(address);
-                None
-            }),
+            Ok(address) => {
+                invalid_tie_breaker_reason(address, &ours, &tie_breakers).or_else(|| {
+                    tie_breakers.push(address);
+                    None
+                })
+            }
         };
         if let Some(fault) = fault {
             file.report_value(text, fault);
@@ -127,12 +129,12 @@ fn read_tie_breakers(
     }
     if let Some(extra) = texts.get(MAX_TIE_BREAKERS) {
         let reason = format!("at most {MAX_TIE_BREAKERS} anchors are allowed");
-        file.reject(extra, reason, "keep the most independent ones");
+        file.report_invalid_value(extra, reason, "keep the most independent ones");
     }
     tie_breakers
 }
 
-fn tie_breaker_fault(
+fn invalid_tie_breaker_reason(
     address: IpAddr,
     ours: &BTreeSet<IpAddr>,
     known: &[IpAddr],

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::{Block, LocatedText, MAX_UNINDEXED_LEN};
+use super::{Block, LocatedText, MAX_LINEAR_SEARCH_LEN};
 use crate::schema::Branch;
 use crate::schema::firewall::RULE;
 
@@ -15,7 +15,7 @@ use crate::schema::firewall::RULE;
 pub(super) struct Entries {
     branch: &'static Branch,
     blocks: Vec<Arc<Block>>,
-    /// Positions by key, once the list is longer than [`MAX_UNINDEXED_LEN`].
+    /// Positions by key, once the list is longer than [`MAX_LINEAR_SEARCH_LEN`].
     positions: Option<Arc<HashMap<Vec<LocatedText>, usize>>>,
 }
 
@@ -114,7 +114,7 @@ impl Entries {
         if let Some(index) = self.position(keys) {
             return Arc::make_mut(&mut self.blocks[index]);
         }
-        if self.positions.is_none() && self.blocks.len() >= MAX_UNINDEXED_LEN {
+        if self.positions.is_none() && self.blocks.len() >= MAX_LINEAR_SEARCH_LEN {
             let keys = self.iter().map(|it| it.keys.clone());
             self.positions = Some(Arc::new(keys.zip(0..).collect()));
         }

@@ -3,7 +3,7 @@
 use super::{Edit, MoveTarget, Path, PathEnd, PathError, ResolvedPath};
 use crate::grammar::split_tokens;
 
-const ONE_VALUE: &str = "it takes one value; quote one that has blanks";
+const SINGLE_VALUE_MESSAGE: &str = "it takes one value; quote one that has blanks";
 
 impl Edit {
     /// Parses an edit line: `authority …`, which creates a block or sets a leaf, `move authority …` or `delete
@@ -25,7 +25,7 @@ impl Edit {
             path,
             end,
             tokens_used,
-        } = Path::default().follow(&words)?;
+        } = Path::default().resolve_words(&words)?;
         let rest = words.get(tokens_used..).unwrap_or_default();
         if moves {
             let usage = "move takes a list entry, then first, last, before KEY or after KEY";
@@ -54,7 +54,7 @@ impl Edit {
             (PathEnd::Leaf(leaf), rest @ ([] | [_]), true) => {
                 Ok(Self::Unset(path, leaf, rest.first().cloned()))
             }
-            (PathEnd::Leaf(_), ..) => Err(misread(tokens_used, ONE_VALUE)),
+            (PathEnd::Leaf(_), ..) => Err(misread(tokens_used, SINGLE_VALUE_MESSAGE)),
             (PathEnd::Key(_), ..) => Err(misread(
                 tokens_used,
                 "the key of an entry cannot be changed",

@@ -61,7 +61,7 @@ pub fn conflicts(base: &Candidate, ours: &Candidate, theirs: &Candidate) -> Vec<
             theirs,
         }
     };
-    let orders = conflicting_orders(base, ours, theirs).into_iter();
+    let orders = list_order_conflicts(base, ours, theirs).into_iter();
     let orders = orders.map(|(path, entry)| {
         let [base, ours, theirs] = [base, ours, theirs].map(|side| {
             let entries = sibling_keys(side, &entry);
@@ -79,7 +79,7 @@ pub fn conflicts(base: &Candidate, ours: &Candidate, theirs: &Candidate) -> Vec<
 }
 
 /// The lists that both sides have reordered differently, by name, each with the path of one of its entries.
-fn conflicting_orders(
+fn list_order_conflicts(
     base: &Candidate,
     ours: &Candidate,
     theirs: &Candidate,
@@ -120,7 +120,7 @@ pub fn merge(base: &Candidate, ours: &Candidate, theirs: &Candidate, winner: Mer
     let their_edits = edits_since_base(base, theirs);
     let index = EditIndex::from_edits(&their_edits);
     let (mut candidate, mut restored) = (theirs.clone(), BTreeSet::new());
-    let orders = conflicting_orders(base, ours, theirs);
+    let orders = list_order_conflicts(base, ours, theirs);
     for edit in edits_since_base(base, ours) {
         if matches!(&edit, Edit::Move(entry, _) if orders.contains_key(&list_order_label(entry))) {
             continue;
@@ -137,7 +137,7 @@ pub fn merge(base: &Candidate, ours: &Candidate, theirs: &Candidate, winner: Mer
         });
         let changes = gone.map(|(block, path)| {
             restored.insert(path.to_string());
-            edits_of(diff::changes_to_create(block, &path))
+            changes_to_edits(diff::changes_to_create(block, &path))
         });
         for edit in changes.unwrap_or_else(|| vec![edit]) {
             // The target of a removal may be gone already.
@@ -157,10 +157,10 @@ pub fn merge(base: &Candidate, ours: &Candidate, theirs: &Candidate, winner: Mer
 }
 
 fn edits_since_base(base: &Candidate, side: &Candidate) -> Vec<Edit> {
-    edits_of(diff(base, side))
+    changes_to_edits(diff(base, side))
 }
 
-fn edits_of(changes: Vec<Change>) -> Vec<Edit> {
+fn changes_to_edits(changes: Vec<Change>) -> Vec<Edit> {
     changes.into_iter().map(|change| change.edit).collect()
 }
 
@@ -181,7 +181,7 @@ impl<'a> EditIndex<'a> {
             index.values.extend(single_value_change(edit));
             if let Edit::Delete(path) = edit {
                 index.deleted.insert(path.to_string());
-            } else if adds_content(edit) {
+            } else if is_create_or_set(edit) {
                 index
                     .added_to
                     .extend(path_and_ancestors(edit.path()).map(|path| path.to_string()));
@@ -202,7 +202,8 @@ impl<'a> EditIndex<'a> {
             return Some((path.clone(), None));
         }
         let gone = path_and_ancestors(path).find(|path| self.deleted.contains(&path.to_string()));
-        gone.filter(|_| adds_content(edit)).map(|path| (path, None))
+        gone.filter(|_| is_create_or_set(edit))
+            .map(|path| (path, None))
     }
 }
 
@@ -216,7 +217,7 @@ fn single_value_change(edit: &Edit) -> Option<(String, Option<&str>)> {
     Some((display_path(edit.path(), Some(leaf)), value))
 }
 
-const fn adds_content(edit: &Edit) -> bool {
+const fn is_create_or_set(edit: &Edit) -> bool {
     matches!(edit, Edit::Create(_) | Edit::Set(..))
 }
 

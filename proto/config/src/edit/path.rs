@@ -35,7 +35,7 @@ impl PathStep {
     /// `80-95`.
     pub(super) fn find<'a>(&self, parent: &'a Block) -> Option<&'a Block> {
         let block = parent.entry(self.branch, &self.key_words())?;
-        let has = |suffix: &KeySuffix| block.texts(suffix.leaf).any(|it| it == suffix.value);
+        let has = |suffix: &KeySuffix| block.value_texts(suffix.leaf).any(|it| it == suffix.value);
         self.suffix.as_ref().is_none_or(has).then_some(block)
     }
 
@@ -140,7 +140,7 @@ impl Path {
 
     /// Returns this path without its key suffixes, such as the `-90` of `80-90`, which set leaf values.
     #[must_use]
-    pub fn without_values(mut self) -> Self {
+    pub fn without_key_suffixes(mut self) -> Self {
         for step in &mut self.0 {
             step.suffix = None;
         }
@@ -156,7 +156,7 @@ impl Path {
     }
 
     /// Resolves `words` relative to this path, for as long as they name blocks. Fails if a list key is invalid.
-    pub fn follow(&self, words: &[String]) -> Result<ResolvedPath, PathError> {
+    pub fn resolve_words(&self, words: &[String]) -> Result<ResolvedPath, PathError> {
         let (mut path, mut tokens_used) = (self.clone(), 0);
         let end = loop {
             let (here, Some(word)) = (path.branch(), words.get(tokens_used)) else {
@@ -177,7 +177,7 @@ impl Path {
             let (mut keys, mut suffix) = (Vec::new(), None);
             for (leaf, key) in branch.keys.iter().zip(words.iter().skip(tokens_used)) {
                 let mut key = key.as_str();
-                if let Some((start, end)) = branch.split_key(key) {
+                if let Some((start, end)) = branch.split_key_suffix(key) {
                     PathError::check(end.leaf, &end.value, tokens_used)?;
                     (key, suffix) = (start, Some(end));
                 }

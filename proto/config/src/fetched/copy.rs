@@ -16,7 +16,7 @@ const FNV_PRIME: u64 = 0x0100_0000_01b3;
 
 /// When and from where the stored addresses of an address-set were fetched.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Origin {
+pub struct FetchInfo {
     /// The version of the fetched data; of two stored copies, the one with the higher version is newer.
     pub version: u64,
     /// The wall-clock time of the fetch, in milliseconds of Unix time, for display.
@@ -27,7 +27,7 @@ pub struct Origin {
 
 /// Why the stored copy of an address-set cannot be decoded.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-pub enum CopyError {
+pub enum AddressSetFileError {
     /// The stored copy has a wrong checksum or structure.
     #[error("the copy is damaged")]
     Damaged,
@@ -70,19 +70,19 @@ pub fn encode_ranges(ranges: &[Range]) -> Vec<u8> {
 
 /// Decodes the address ranges in `bytes`, and appends them to `ranges`. They must be in ascending order, and neither
 /// overlap nor be adjacent.
-pub fn decode_ranges(mut bytes: &[u8], ranges: &mut Vec<Range>) -> Result<(), CopyError> {
+pub fn decode_ranges(mut bytes: &[u8], ranges: &mut Vec<Range>) -> Result<(), AddressSetFileError> {
     while let Ok([version]) = take_bytes(&mut bytes) {
         let mut address = || match version {
             4 => {
                 take_bytes::<4>(&mut bytes).map(|it| Ipv4Addr::from(it).to_ipv6_mapped().to_bits())
             }
             6 => take_bytes(&mut bytes).map(u128::from_be_bytes),
-            _ => Err(CopyError::Damaged),
+            _ => Err(AddressSetFileError::Damaged),
         };
         let (first, last) = (address()?, address()?);
         let touches = |(_, end): &Range| first <= end.saturating_add(1);
         if first > last || ranges.last().is_some_and(touches) {
-            return Err(CopyError::Damaged);
+            return Err(AddressSetFileError::Damaged);
         }
         ranges.push((first, last));
     }
@@ -90,7 +90,11 @@ pub fn decode_ranges(mut bytes: &[u8], ranges: &mut Vec<Range>) -> Result<(), Co
 }
 
 /// Writes an address-set's fetched `ranges` and their `origin` in the stored file format.
-pub fn write_copy(out: &mut impl Write, origin: &Origin, ranges: &[Range]) -> io::Result<()> {
+pub fn write_address_set_file(
+    out: &mut impl Write,
+    origin: &FetchInfo,
+    ranges: &[Range],
+) -> io::Result<()> {
     let url_len = u16::try_from(origin.url.len()).map_err(io::Error::other)?;
     let header = [
         FILE_MAGIC,
@@ -110,33 +114,39 @@ pub fn write_copy(out: &mut impl Write, origin: &Origin, ranges: &[Range]) -> io
 }
 
 /// Decodes a stored address-set file into its origin and address ranges, and verifies its checksum.
-pub fn read_copy(file: &[u8]) -> Result<(Origin, Vec<Range>), CopyError> {
-    let (content, hash) = file.split_last_chunk().ok_or(CopyError::Damaged)?;
-    let mut rest = content.strip_prefix(FILE_MAGIC).ok_or(CopyError::Damaged)?;
+pub fn read_address_set_file(file: &[u8]) -> Result<(FetchInfo, Vec<Range>), AddressSetFileError> {
+    let (content, hash) = file
+        .split_last_chunk()
+        .ok_or(AddressSetFileError::Damaged)?;
+    let mut rest = content
+        .strip_prefix(FILE_MAGIC)
+        .ok_or(AddressSetFileError::Damaged)?;
     let [format] = take_bytes(&mut rest)?;
     if format != FORMAT_VERSION {
-        return Err(CopyError::UnknownFormat(format));
+        return Err(AddressSetFileError::UnknownFormat(format));
     }
     if fnv1a_update(FNV_OFFSET, content) != u64::from_be_bytes(*hash) {
-        return Err(CopyError::Damaged);
+        return Err(AddressSetFileError::Damaged);
     }
     let version = u64::from_be_bytes(take_bytes(&mut rest)?);
     let fetched_unix_ms = u64::from_be_bytes(take_bytes(&mut rest)?);
     let url_len = u16::from_be_bytes(take_bytes(&mut rest)?);
     let parts = rest.split_at_checked(url_len.into());
-    let (url, encoded) = parts.ok_or(CopyError::Damaged)?;
-    let origin = Origin {
+    let (url, encoded) = parts.ok_or(AddressSetFileError::Damaged)?;
+    let origin = FetchInfo {
         version,
         fetched_unix_ms,
-        url: String::from_utf8(url.to_vec()).map_err(|_| CopyError::Damaged)?,
+        url: String::from_utf8(url.to_vec()).map_err(|_| AddressSetFileError::Damaged)?,
     };
     let mut ranges = Vec::new();
     decode_ranges(encoded, &mut ranges)?;
     Ok((origin, ranges))
 }
 
-fn take_bytes<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], CopyError> {
-    let (first, rest) = bytes.split_first_chunk().ok_or(CopyError::Damaged)?;
+fn take_bytes<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], AddressSetFileError> {
+    let (first, rest) = bytes
+        .split_first_chunk()
+        .ok_or(AddressSetFileError::Damaged)?;
     *bytes = rest;
     Ok(*first)
 }

@@ -22,12 +22,12 @@ pub fn parse(text: &str) -> Result<Candidate, Vec<Problem>> {
 
 /// Parses `text` leniently. Returns the valid part as a candidate, and all syntax errors.
 pub(crate) fn parse_lenient(text: &str) -> (Candidate, Findings) {
-    let (candidate, findings, _) = parse_with_spelling(text);
+    let (candidate, findings, _) = parse_and_detect_aliases(text);
     (candidate, findings)
 }
 
 /// Like [`parse_lenient`], and also returns whether the text has a keyword or value in an alternative spelling.
-pub(crate) fn parse_with_spelling(text: &str) -> (Candidate, Findings, bool) {
+pub(crate) fn parse_and_detect_aliases(text: &str) -> (Candidate, Findings, bool) {
     let mut parser = Parser {
         rest: lexer::tokenize_lines(strip_bom(text)).peekable(),
         findings: Findings::default(),
@@ -171,7 +171,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         at: Option<Position>,
     ) -> &'b mut Block {
         if let [token] = keys
-            && let Some((key, suffix)) = branch.split_key(&token.text)
+            && let Some((key, suffix)) = branch.split_key_suffix(&token.text)
         {
             self.is_respelled = true;
             let block = parent.child_or_insert(branch, &[token.to_value(key)], at);
@@ -293,7 +293,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
     }
 
     fn report_unknown_keyword(&mut self, block: &Block, word: &Token<'_>) {
-        self.findings.error_with(|| {
+        self.findings.error_lazy(|| {
             let (path, next_step) = (display_path(&block.path), suggest_keyword(word, block));
             Problem::error(word.at, path, "unknown keyword", next_step).with_value(&word.text)
         });
@@ -342,7 +342,7 @@ fn suggest_keyword(word: &Token<'_>, block: &Block) -> String {
     if let Some(near) = closest_match(&word.text, block.branch.keywords()) {
         return format!("did you mean {near}?");
     }
-    if let Some(Some(home)) = KEYWORD_PARENTS.get(&*word.text) {
+    if let Some(Some(home)) = PARENT_PATH_BY_KEYWORD.get(&*word.text) {
         return format!("it belongs in {home}; is an exit missing or too many?");
     }
     match block.branch.keywords().collect::<Vec<_>>().as_slice() {
@@ -365,7 +365,7 @@ fn display_path(path: &str) -> &str {
 }
 
 /// Maps each schema keyword to the path of its branch, or to `None` if it occurs in several branches.
-static KEYWORD_PARENTS: LazyLock<HashMap<&str, Option<String>>> = LazyLock::new(|| {
+static PARENT_PATH_BY_KEYWORD: LazyLock<HashMap<&str, Option<String>>> = LazyLock::new(|| {
     let mut homes = HashMap::new();
     for place in walk() {
         let Item::Branch(branch) = place.item else {

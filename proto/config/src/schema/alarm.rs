@@ -7,7 +7,7 @@ use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::keywords;
 use crate::valid::MatchType;
 
-const WAITING_WINDOW_KIND: Kind = Kind::Number {
+const THRESHOLD_WINDOW_RANGE: Kind = Kind::Number {
     min: 5,
     max: 300,
     step: 5,
@@ -24,7 +24,7 @@ pub static TRIGGER_THRESHOLD: Leaf = Leaf::new(
 /// How long utilization must stay high before the overload alarm is raised.
 pub static TRIGGER_WINDOW: Leaf = Leaf::new(
     "alarm-trigger-waiting-window",
-    WAITING_WINDOW_KIND,
+    THRESHOLD_WINDOW_RANGE,
     "How long utilization must stay at or above the trigger threshold to raise the alarm.",
 )
 .default_with_unit("180", "s");
@@ -40,7 +40,7 @@ pub static CLEAR_THRESHOLD: Leaf = Leaf::new(
 /// How long utilization must stay low before the overload alarm clears.
 pub static CLEAR_WINDOW: Leaf = Leaf::new(
     "alarm-clear-waiting-window",
-    WAITING_WINDOW_KIND,
+    THRESHOLD_WINDOW_RANGE,
     "How long utilization must stay at or below the clear threshold to clear the alarm.",
 )
 .default_with_unit("180", "s");

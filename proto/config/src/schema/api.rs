@@ -77,7 +77,7 @@ pub static RECOVERY_REPLICATION: Leaf = Leaf::new(
 .default("before-send");
 
 /// How long a WebSocket session recovery waits for the node that owns the session.
-pub static RECOVERY_CLAIM_WAIT: Leaf = Leaf::new("claim-wait", Kind::number(100, 2_500), "For how long a recovery waits for the node that has the session, or for a quorum to do without it.").default_with_unit("1500", "ms");
+pub static RECOVERY_HANDOVER_TIMEOUT: Leaf = Leaf::new("claim-wait", Kind::number(100, 2_500), "For how long a recovery waits for the node that has the session, or for a quorum to do without it.").default_with_unit("1500", "ms");
 
 /// The rate limit for WebSocket session recoveries per client address.
 pub static RECOVERIES_PER_ADDRESS: Leaf = Leaf::new(
@@ -179,7 +179,7 @@ pub static API: Branch = Branch::container(
         Item::Leaf(&RECOVERY_SIZE),
         Item::Leaf(&RECOVERY_REPLICATION),
         Item::Leaf(&PEER_ACK_TIMEOUT),
-        Item::Leaf(&RECOVERY_CLAIM_WAIT),
+        Item::Leaf(&RECOVERY_HANDOVER_TIMEOUT),
         Item::Leaf(&RECOVERIES_PER_ADDRESS),
         Item::Leaf(&PING_INTERVAL),
         Item::Leaf(&PONG_TIMEOUT),

@@ -239,7 +239,7 @@ pub static RULE: Branch = Branch::list(
 .since(ClusterVersion::V17);
 
 /// Whether a firewall assertion requires that none or all of its matching flows are allowed.
-pub static ASSERTION_REACHES: Leaf = Leaf::new(
+pub static ASSERTION_EXPECTATION: Leaf = Leaf::new(
     "reaches",
     Kind::Choice(keywords::<AssertionExpectation>),
     "Whether the policy must allow none (never) or all (always) of the matching flows.",
@@ -262,7 +262,7 @@ pub static ASSERTION: Branch = Branch::list(
         Item::Leaf(&SOURCE_PORT),
         Item::Leaf(&DESTINATION_PORT),
         Item::Leaf(&ICMP_TYPE),
-        Item::Leaf(&ASSERTION_REACHES),
+        Item::Leaf(&ASSERTION_EXPECTATION),
     ],
     "A statement about who reaches what. A commit that breaks it is refused.",
 )

@@ -311,7 +311,7 @@ fn check_address(text: &str) -> Result<(), InvalidValue> {
 fn check_mac(text: &str) -> Result<(), InvalidValue> {
     let next_step = "type one such as 02:00:00:00:00:0a";
     let reason = match text.parse::<MacAddr>() {
-        Ok(mac) if mac.is_group() => "it is a group address",
+        Ok(mac) if mac.is_multicast_or_broadcast() => "it is a group address",
         Ok(MacAddr::ZERO) => "it is not a valid station address",
         Ok(_) => return Ok(()),
         Err(_) => "it is not a MAC address",

@@ -73,7 +73,7 @@ pub static EGRESS_POOL: Leaf = Leaf::v16_affecting_sessions(
 );
 
 /// The source NAT pool for sessions that leave by a next-hop.
-pub static HOP_POOL: Leaf = Leaf::v16_affecting_sessions(
+pub static NEXT_HOP_NAT_POOL: Leaf = Leaf::v16_affecting_sessions(
     "source-nat-pool",
     Kind::Reference("nat-pool"),
     "Sessions get an address of this pool, in place of the interface's source NAT.",
@@ -92,7 +92,7 @@ pub static REMOTE_IP: Leaf = Leaf::v16_affecting_sessions(
 .required();
 
 /// The egress interface on which a 1:1 NAT mapping translates source addresses.
-pub static MAPPING_EGRESS: Leaf = Leaf::v16_affecting_sessions(
+pub static BIDIRECTIONAL_NAT_EGRESS: Leaf = Leaf::v16_affecting_sessions(
     "egress-interface",
     Kind::Reference("network-interface"),
     "Translate only sessions that leave by this interface; if omitted, the one whose subnet holds remote-ip, or else any.",
@@ -105,7 +105,7 @@ pub static BIDIRECTIONAL_NAT: Branch = Branch::list(
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&REMOTE_IP),
-        Item::Leaf(&MAPPING_EGRESS),
+        Item::Leaf(&BIDIRECTIONAL_NAT_EGRESS),
     ],
     "1:1 NAT for hosts behind this interface. Inbound sessions need a service for the local address.",
 )

@@ -165,7 +165,7 @@ pub static VECTOR_PRIORITY: Leaf = Leaf::affecting_sessions(
 .default("100");
 
 /// Whether the peer paths labelled with a vector are never used.
-pub static VECTOR_NEVER: Leaf = Leaf::affecting_sessions(
+pub static VECTOR_EXCLUDED: Leaf = Leaf::affecting_sessions(
     "never",
     Kind::Flag,
     "Its paths are not used, even if there is no other.",
@@ -179,7 +179,7 @@ pub static VECTOR_COST: Branch = Branch::list(
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&VECTOR_PRIORITY),
-        Item::Leaf(&VECTOR_NEVER),
+        Item::Leaf(&VECTOR_EXCLUDED),
     ],
     "What peer paths with this vector cost; all others cost more.",
 );

@@ -77,7 +77,7 @@ pub static TRACK_WEIGHT: Leaf = Leaf::causing_failover(
 .default("100");
 
 /// Whether the tracked neighbour is the other VRRP router for the same virtual addresses.
-pub static TRACK_OTHER_ROUTER: Leaf = Leaf::causing_failover(
+pub static TRACK_IS_VRRP_PEER: Leaf = Leaf::causing_failover(
     "other-router",
     Kind::Flag,
     "It is the one other router that has the virtual addresses on that interface, and has no weight: when its BFD falls silent, \
@@ -145,7 +145,7 @@ pub static TRACK: Branch = Branch::list(
         Item::Leaf(&TRACK_GATEWAY),
         Item::Leaf(&TRACK_TCP_PORT),
         Item::Leaf(&TRACK_HTTP_PATH),
-        Item::Leaf(&TRACK_OTHER_ROUTER),
+        Item::Leaf(&TRACK_IS_VRRP_PEER),
         Item::Branch(&BFD),
     ],
     "A neighbour that the active node should reach, such as the provider's gateway, or a host behind one.",
@@ -207,9 +207,9 @@ pub static DRILL_INTERVAL: Leaf = Leaf::new(
 .unit("d");
 
 /// When the standby forwards frames that a switch floods to it.
-pub static FORWARD_FLOODED: Leaf = Leaf::causing_failover(
+pub static STANDBY_FORWARDS_FLOODED: Leaf = Leaf::causing_failover(
     "forward-flooded",
-    Kind::Choice(keywords::<crate::valid::ForwardFlooded>),
+    Kind::Choice(keywords::<crate::valid::StandbyFloodForwarding>),
     "When the standby forwards frames of established sessions that a switch floods to it: never, while the active node's \
      heartbeat is overdue (suspect), or always. This shortens an outage, but can duplicate packets.",
 )
@@ -222,7 +222,7 @@ pub static REDUNDANCY_GROUP: Branch = Branch::list(
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&DRILL_INTERVAL),
-        Item::Leaf(&FORWARD_FLOODED),
+        Item::Leaf(&STANDBY_FORWARDS_FLOODED),
         Item::Leaf(&ROUTING_WEIGHT),
         Item::Leaf(&SESSIONS_WEIGHT),
         Item::Branch(&MEMBER),
@@ -279,7 +279,7 @@ pub static NEXT_HOP: Branch = Branch::list(
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&GATEWAY_IP),
-        Item::Leaf(&super::nat::HOP_POOL),
+        Item::Leaf(&super::nat::NEXT_HOP_NAT_POOL),
     ],
     "Deliver through a network-interface; one half of a shared one implies the other. New sessions use the first live next-hop.",
 );

@@ -21,13 +21,13 @@ pub struct Api {
     /// Whether WebSocket clients get tokens for recovering their session.
     pub is_recovery_enabled: bool,
     /// The maximum number of messages that a WebSocket session keeps for replay.
-    pub recovery_messages: u16,
+    pub max_replay_messages: u16,
     /// The maximum total size of the messages kept for replay, in KiB.
-    pub recovery_kib: u16,
+    pub max_replay_kib: u16,
     /// When WebSocket messages are replicated to the peer node.
     pub replication: Replication,
     /// How long a session recovery waits for the node that owns the session.
-    pub claim_wait: Duration,
+    pub handover_timeout: Duration,
     /// The maximum number of session recoveries per client address in ten seconds.
     pub recoveries_per_address: u16,
     /// The interval between WebSocket pings.

@@ -5,7 +5,7 @@ use core::time::Duration;
 use ipnet::IpNet;
 use types::Name;
 
-use super::{Access, PathPolicy, Security, SessionRecovery, Shelf};
+use super::{Access, AlarmShelf, PathPolicy, Security, SessionRecovery};
 
 /// The settings common to all routers: tenants, services, policies, timeouts and management access.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -28,7 +28,7 @@ pub struct Authority {
     /// How routers recover lost sessions from their peers.
     pub session_recovery: SessionRecovery,
     /// Rules for shelving (hiding) alarms.
-    pub shelves: Vec<Shelf>,
+    pub alarm_shelves: Vec<AlarmShelf>,
     /// The custom reports that the web page shows.
     pub reports: Vec<super::Report>,
     /// The settings for exporting session records.
@@ -176,7 +176,7 @@ pub struct ServicePolicy {
     /// How to handle mid-stream TCP packets that match no session.
     pub transport_state_enforcement: TransportStateEnforcement,
     /// How a peer path is selected for the service's sessions.
-    pub paths: PathPolicy,
+    pub path_policy: PathPolicy,
 }
 
 /// How to handle a mid-stream TCP packet that matches no session.

@@ -88,7 +88,7 @@ pub enum DhcpHost {
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct DhcpOptions {
     /// The options that list addresses, such as routers and DNS servers, by option code.
-    pub servers: BTreeMap<u8, Vec<Ipv4Addr>>,
+    pub address_lists: BTreeMap<u8, Vec<Ipv4Addr>>,
     /// The domain name (option 15).
     pub domain_name: Option<Name>,
     /// The interface MTU (option 26).
@@ -102,7 +102,7 @@ pub struct DhcpOptions {
 impl DhcpOptions {
     pub(crate) fn overridden_by(&self, inner: &Self) -> Self {
         let (mut merged, inner) = (self.clone(), inner.clone());
-        merged.servers.extend(inner.servers);
+        merged.address_lists.extend(inner.address_lists);
         merged.domain_name = inner.domain_name.or(merged.domain_name);
         merged.mtu = inner.mtu.or(merged.mtu);
         merged.routes.extend(inner.routes);

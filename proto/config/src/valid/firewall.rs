@@ -92,28 +92,28 @@ pub enum AssertionExpectation {
 #[non_exhaustive]
 pub struct FlowConditions {
     /// The tenants to match, each including its children.
-    pub tenants: Vec<Term<Name>>,
+    pub tenants: Vec<Negatable<Name>>,
     /// The ingress network-interfaces to match.
-    pub ingress: Vec<Term<Name>>,
+    pub ingress: Vec<Negatable<Name>>,
     /// The egress network-interfaces to match.
-    pub egress: Vec<Term<Name>>,
+    pub egress: Vec<Negatable<Name>>,
     /// Source addresses, before source NAT.
-    pub sources: Vec<Term<Addresses>>,
+    pub sources: Vec<Negatable<Addresses>>,
     /// Destination addresses, after destination NAT.
-    pub destinations: Vec<Term<Addresses>>,
+    pub destinations: Vec<Negatable<Addresses>>,
     /// The IP protocols to match.
-    pub protocols: Vec<Term<IpProtocol>>,
+    pub protocols: Vec<Negatable<IpProtocol>>,
     /// Source ports. If there are any, only TCP and UDP match.
-    pub source_ports: Vec<Term<Ports>>,
+    pub source_ports: Vec<Negatable<Ports>>,
     /// Destination ports, after destination NAT. If there are any, only TCP and UDP match.
-    pub destination_ports: Vec<Term<Ports>>,
+    pub destination_ports: Vec<Negatable<Ports>>,
     /// ICMP types. If there are any, only ICMP and ICMPv6 match.
-    pub icmp_types: Vec<Term<IcmpType>>,
+    pub icmp_types: Vec<Negatable<IcmpType>>,
 }
 
 /// One value of a firewall condition, which may be negated.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Term<T> {
+pub struct Negatable<T> {
     /// The tenant, interface, addresses, ports, protocol or ICMP type to match.
     pub value: T,
     /// Whether the value was written with `!`, so that flows which match it are excluded.
@@ -225,7 +225,7 @@ impl IcmpType {
     }
 }
 
-impl<T: fmt::Display> fmt::Display for Term<T> {
+impl<T: fmt::Display> fmt::Display for Negatable<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mark = if self.is_negated { "!" } else { "" };
         write!(f, "{mark}{}", self.value)

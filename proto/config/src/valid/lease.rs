@@ -7,8 +7,8 @@ use ipnet::{IpNet, Ipv4Net};
 use types::{Giid, InterfaceAddress};
 
 use super::{
-    Address, Delivery, Dhcp, NetworkInterface, NodeInterface, Router, StaticRoute, StaticTarget,
-    Valid,
+    Address, Dhcp, ForwardingMethod, NetworkInterface, NodeInterface, Router, StaticRoute,
+    StaticTarget, Valid,
 };
 
 /// The administrative distance of a default route from a DHCP lease, which ranks below routes of BGP and OSPF.
@@ -96,7 +96,7 @@ impl Router {
 
     fn add_leased_gateway(&mut self, gateway: Ipv4Addr, via: Vec<NodeInterface>) {
         for route in &mut self.service_routes {
-            if let Delivery::NextHops(hops) = &mut route.delivery {
+            if let ForwardingMethod::NextHops(hops) = &mut route.delivery {
                 for hop in hops.iter_mut().filter(|hop| via.contains(&hop.via)) {
                     hop.gateway_v4.get_or_insert(gateway);
                 }

@@ -10,38 +10,38 @@ use types::stat::Metric;
 #[non_exhaustive]
 pub struct Monitoring {
     /// Alarm thresholds for the average utilization of a node's session processors.
-    pub session_processing: Thresholds,
+    pub average_load_thresholds: Thresholds,
     /// Alarm thresholds for the utilization of the busiest session processor.
-    pub busiest_thread: Thresholds,
+    pub busiest_thread_thresholds: Thresholds,
     /// The enabled metric retention tiers, the finest first.
     pub retention: Vec<Retention>,
     /// Profiles of metrics that are retained beyond the short tier.
-    pub profiles: Vec<RetainedProfile>,
+    pub profiles: Vec<MetricsRetentionProfile>,
 }
 
 impl Monitoring {
     /// The coarsest tier that stores the series of `metric` with the label values `values`; `None` for a detail metric
     /// that no profile selects.
-    pub fn tier_of(&self, metric: Metric, values: &[String]) -> Option<Tier> {
+    pub fn retention_tier_of(&self, metric: Metric, values: &[String]) -> Option<Tier> {
         let labels = || metric.family.info().labels.iter().zip(values);
         let passes = |(parameter, wanted): &(Name, Vec<String>)| {
             labels().any(|(label, value)| *label == parameter.as_str() && wanted.contains(value))
         };
-        let names = |profile: &&RetainedProfile| {
+        let names = |profile: &&MetricsRetentionProfile| {
             profile.metrics.iter().any(|(named, _)| *named == metric)
                 && profile.filters.iter().all(passes)
         };
         let tiers = self.profiles.iter().filter(names).map(|it| it.retention);
         tiers
             .max()
-            .or((!metric.info.needs_profile).then_some(Tier::Short))
+            .or((!metric.info.is_history_opt_in).then_some(Tier::Short))
     }
 }
 
 /// A metrics-profile with the retention that a router assigns to it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct RetainedProfile {
+pub struct MetricsRetentionProfile {
     /// The metrics-profile's name.
     pub name: Name,
     /// The coarsest retention tier that stores the profile's metrics.
@@ -55,7 +55,7 @@ pub struct RetainedProfile {
 /// A rule that shelves (hides) matching alarms. It has at least one criterion.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct Shelf {
+pub struct AlarmShelf {
     /// The shelf's name, shown to operators as the reason.
     pub name: Name,
     /// Matches alarms of this category.

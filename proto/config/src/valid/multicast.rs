@@ -15,7 +15,7 @@ pub struct MembershipInterface {
     /// Whether the protocol is MLD rather than IGMP.
     pub is_ipv6: bool,
     /// Whether IGMP version 2 or MLD version 1 is used.
-    pub is_legacy: bool,
+    pub uses_igmpv2_or_mldv1: bool,
     /// Whether this is the proxy's upstream interface, on which it sends membership reports.
     pub is_upstream: bool,
     /// The time between general queries.
@@ -51,6 +51,6 @@ pub struct PimInterface {
 }
 
 /// Whether `prefix` contains only multicast groups.
-pub fn is_group_range(prefix: &IpNet) -> bool {
+pub fn is_multicast_prefix(prefix: &IpNet) -> bool {
     prefix.network().is_multicast() && prefix.broadcast().is_multicast()
 }

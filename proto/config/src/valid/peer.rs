@@ -18,7 +18,7 @@ pub struct Security {
     /// Whether the metadata attributes are encrypted.
     pub encrypt: bool,
     /// Whether signatures include the time, and so expire after a few seconds.
-    pub is_time_based: bool,
+    pub has_timestamped_signatures: bool,
     /// The keys with their IDs; at least one. The first is the signing key.
     pub keys: Vec<(u32, Secret)>,
 }
@@ -77,7 +77,7 @@ pub struct Adjacency {
     /// The interval between link tests.
     pub link_test_interval: Duration,
     /// The number of probes per link test; 0 disables the tests.
-    pub link_test_length: u8,
+    pub probes_per_link_test: u8,
 }
 
 /// The peer path selection settings of a service-policy.

@@ -67,22 +67,22 @@ pub struct RedundancyGroup {
     /// The group's device-interfaces, on both nodes.
     pub members: Vec<Member>,
     /// The hosts that the group's active node should be able to reach.
-    pub tracked: Vec<TrackedHost>,
+    pub tracked_hosts: Vec<TrackedHost>,
     /// The timers of BFD between the two nodes; `None` if it is disabled.
     pub bfd: Option<Bfd>,
     /// Tracked local conditions, each with the priority penalty (1 to 253) that applies while it is not met.
-    pub conditions: Vec<(Condition, u8)>,
+    pub conditions: Vec<(TrackedCondition, u8)>,
     /// When the active role reverts to the higher-priority node; `None` for never.
-    pub revert: Option<Revert>,
+    pub revert: Option<RevertSettings>,
     /// The number of days without a takeover after which a drill (a test failover) is recommended.
     pub drill_interval: Option<u16>,
     /// When the standby forwards frames for the virtual MAC address that a switch floods to it.
-    pub forward_flooded: ForwardFlooded,
+    pub standby_flood_forwarding: StandbyFloodForwarding,
 }
 
 /// When the standby forwards frames for the virtual MAC address.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum ForwardFlooded {
+pub enum StandbyFloodForwarding {
     /// The standby drops frames for the virtual MAC address (RFC 9568 §6.4.2).
     Never,
     /// The standby forwards frames for the virtual MAC address while the active node's heartbeat is overdue.
@@ -93,7 +93,7 @@ pub enum ForwardFlooded {
 
 /// A tracked local condition; the node's priority is reduced while it is not met.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Condition {
+pub enum TrackedCondition {
     /// The node's routing stack can run and has the expected routes. Ignored if no routing protocol is configured.
     Routing,
     /// The node has all replicated sessions.
@@ -107,7 +107,7 @@ pub enum Condition {
 /// Whether and when the node with the higher priority gets the role back.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct Revert {
+pub struct RevertSettings {
     /// When the active role reverts.
     pub policy: RevertPolicy,
     /// How long the higher-priority node must have been ready.
@@ -152,7 +152,7 @@ pub struct TrackedHost {
     pub bfd: Option<Bfd>,
     /// Whether the host is the other VRRP router for the same virtual addresses. If so, `weight` is ignored and `bfd`
     /// is set.
-    pub is_other_router: bool,
+    pub is_vrrp_peer: bool,
 }
 
 /// The timers of a BFD session (RFC 5880) with a neighbour.
@@ -186,14 +186,14 @@ pub struct ServiceRoute {
     /// The name of the service that the route forwards.
     pub service: Name,
     /// Where the route forwards its sessions.
-    pub delivery: Delivery,
+    pub delivery: ForwardingMethod,
     /// The route's priority, weight, NAT target and probes.
     pub options: super::RouteOptions,
 }
 
 /// Where a service-route forwards its sessions.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Delivery {
+pub enum ForwardingMethod {
     /// Sessions are forwarded according to the FIB.
     LearnedRoutes,
     /// Sessions leave by these next hops; each node uses the entries that carry its name, in order.

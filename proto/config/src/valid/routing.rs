@@ -84,7 +84,7 @@ pub struct Bgp {
     /// The route sources that are redistributed into BGP.
     pub redistribute: Vec<Redistribution>,
     /// The attributes set on all routes that a node announces while it is not active.
-    pub standby: Attributes,
+    pub standby_attributes: Attributes,
     /// All neighbours, including those that are shut down.
     pub neighbors: Vec<BgpNeighbor>,
 }

@@ -24,7 +24,7 @@ pub(super) fn check_access(authority: &Block, findings: &mut Findings) {
         for role in assigned.filter(|it| !roles.contains(it.key())) {
             findings.error(role.unknown_reference(&USER_ROLE_NAME, "role", roles.iter().copied()));
         }
-        let uid = user.peek::<u32>(&UID);
+        let uid = user.get_if_valid::<u32>(&UID);
         if uid.is_some_and(|uid| !accounts.insert(uid)) {
             let reason = "another user has this uid";
             findings.error(user.leaf_problem(&UID, reason, "give it to one of them"));
@@ -40,7 +40,7 @@ pub(super) fn check_access(authority: &Block, findings: &mut Findings) {
         let segments = resource.key().split('/').skip(1);
         let words: Vec<_> = segments.map(str::to_owned).collect();
         let is_path = Path::default()
-            .follow(&words)
+            .resolve_words(&words)
             .is_ok_and(|reach| reach.tokens_used == words.len());
         if !is_path {
             let next_step = "type one such as /authority/tenant or /authority/router/west";

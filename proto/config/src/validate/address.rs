@@ -28,13 +28,13 @@ pub(super) fn check_addresses(router: &Router<'_>, findings: &mut Findings) {
     for node in &router.nodes {
         check_overlaps(node, findings);
     }
-    check_used_once(router, findings);
+    check_duplicate_addresses(router, findings);
 }
 
 fn check_address(interface: &Interface<'_>, address: &Address<'_>, findings: &mut Findings) {
     let block = address.block;
     let Some(ip) = address.ip else { return };
-    if ip.is_ipv4() && block.peek::<u8>(&PREFIX_LENGTH) > Some(32) {
+    if ip.is_ipv4() && block.get_if_valid::<u8>(&PREFIX_LENGTH) > Some(32) {
         let reason = "an IPv4 prefix has 32 bits at most";
         let next_step = "type a number from 1 to 32";
         findings.error(block.leaf_problem(&PREFIX_LENGTH, reason, next_step));
@@ -44,9 +44,9 @@ fn check_address(interface: &Interface<'_>, address: &Address<'_>, findings: &mu
         return;
     }
     let Some(subnet) = address.subnet else { return };
-    check_host(block, &IP_ADDRESS, ip, subnet, findings);
+    check_host_address(block, &IP_ADDRESS, ip, subnet, findings);
     if let Some(gateway) = address.gateway {
-        check_host(block, &GATEWAY, gateway, subnet, findings);
+        check_host_address(block, &GATEWAY, gateway, subnet, findings);
         if interface.has_own_address(gateway) {
             let reason = "it is an address of this interface itself";
             let next_step = "type the neighbour's address";
@@ -55,7 +55,7 @@ fn check_address(interface: &Interface<'_>, address: &Address<'_>, findings: &mu
     }
     if let Some(utility) = address.utility {
         if interface.shared {
-            check_host(block, &UTILITY_IP_ADDRESS, utility, subnet, findings);
+            check_host_address(block, &UTILITY_IP_ADDRESS, utility, subnet, findings);
         } else {
             let reason = "the interface is not shared, so its address never leaves the node";
             let next_step = "enable vrrp on the device-interface, or leave the utility address out";
@@ -65,7 +65,7 @@ fn check_address(interface: &Interface<'_>, address: &Address<'_>, findings: &mu
 }
 
 /// Checks that `ip` is a usable host address in `subnet`.
-pub(super) fn check_host(
+pub(super) fn check_host_address(
     block: &Block,
     leaf: &'static Leaf,
     ip: IpAddr,
@@ -197,7 +197,7 @@ fn find_overlapping<'a, 'b>(
 }
 
 /// Checks that each address is used only once, except for a virtual address that both nodes have on a shared interface.
-fn check_used_once(router: &Router<'_>, findings: &mut Findings) {
+fn check_duplicate_addresses(router: &Router<'_>, findings: &mut Findings) {
     let mut seen: BTreeMap<IpAddr, AddressUse<'_>> = BTreeMap::new();
     for interface in router.interfaces() {
         for address in &interface.addresses {
@@ -209,7 +209,7 @@ fn check_used_once(router: &Router<'_>, findings: &mut Findings) {
                     seen.insert(ip, this);
                     continue;
                 };
-                if !first.is_other_half_of(&this) {
+                if !first.is_same_virtual_address(&this) {
                     let reason = format!(
                         "network-interface {} of node {} has it as {}",
                         first.interface.name, first.interface.node, first.leaf.name
@@ -228,11 +228,11 @@ struct AddressUse<'a> {
 }
 
 impl AddressUse<'_> {
-    fn is_other_half_of(&self, other: &Self) -> bool {
+    fn is_same_virtual_address(&self, other: &Self) -> bool {
         let both_virtual = core::ptr::eq(self.leaf, &raw const IP_ADDRESS)
             && core::ptr::eq(other.leaf, &raw const IP_ADDRESS);
         both_virtual
-            && self.interface.can_pair_with(other.interface)
+            && self.interface.can_be_peer_of(other.interface)
             && self.interface.node != other.interface.node
     }
 }

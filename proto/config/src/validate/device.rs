@@ -69,7 +69,10 @@ fn check_unique_names(node: &Node<'_>, findings: &mut Findings) {
                 "name another device",
             ));
         }
-        if device.vrid().is_some_and(|vrid| node.repeats_vrid(vrid)) {
+        if device
+            .vrid()
+            .is_some_and(|vrid| node.has_duplicate_vrid(vrid))
+        {
             let feature = "one vrid on several ports";
             findings.require_version(ClusterVersion::V16, device.block, feature);
         }
@@ -100,7 +103,7 @@ fn check_vlan_tags(device: &Device<'_>, findings: &mut Findings) {
                 format!(
                     "network-interface {} has {what}{}",
                     first.name,
-                    first.block.line_suffix(&VLAN)
+                    first.block.line_number_note(&VLAN)
                 ),
                 format!(
                     "choose another vlan, or put its addresses into {}",
@@ -126,7 +129,7 @@ pub(super) fn check_macs(routers: &[Router<'_>], findings: &mut Findings) {
     let mut seen: BTreeMap<MacAddr, &Device<'_>> = BTreeMap::new();
     for router in routers {
         for device in router.devices() {
-            let Some(mac) = device.block.peek(&SHARED_PHYS_ADDRESS) else {
+            let Some(mac) = device.block.get_if_valid(&SHARED_PHYS_ADDRESS) else {
                 continue;
             };
             let first = *seen.entry(mac).or_insert(device);

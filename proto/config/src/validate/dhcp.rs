@@ -24,7 +24,7 @@ const MAX_SERVERS: usize = 8;
 
 /// Whether a network-interface is a DHCP client (`dhcp v4`).
 pub(super) fn is_client(interface: &Block) -> bool {
-    interface.texts(&DHCP_CLIENT).any(|it| it == "v4")
+    interface.value_texts(&DHCP_CLIENT).any(|it| it == "v4")
 }
 
 /// The enabled DHCP servers of a network-interface, each as its `address` block and its `host-service` block.
@@ -48,7 +48,7 @@ pub(super) fn build_dhcp_role(interface: &Block) -> Result<Dhcp, Problem> {
     let servers = interface.get_all(&DHCP_RELAY)?;
     let address = interface
         .blocks(&ADDRESS)
-        .find_map(|it| it.peek(&IP_ADDRESS))
+        .find_map(|it| it.get_if_valid(&IP_ADDRESS))
         .filter(|_| !servers.is_empty());
     Ok(address.map_or(Dhcp::Disabled, |address| {
         Dhcp::Relay(DhcpRelay { address, servers })
@@ -56,7 +56,7 @@ pub(super) fn build_dhcp_role(interface: &Block) -> Result<Dhcp, Problem> {
 }
 
 pub(super) fn check_dhcp_and_dns(router: &Router<'_>, findings: &mut Findings) {
-    let dns = router.block.within(&DNS);
+    let dns = router.block.child_or_self(&DNS);
     check_remote_servers(router, dns, &DNS_SERVER, findings);
     let has_resolvers = dns.has(&DNS_SERVER) || router.interfaces().any(|it| is_client(it.block));
     for interface in router.interfaces() {
@@ -107,7 +107,11 @@ fn check_remote_servers(
     findings: &mut Findings,
 ) {
     options::check_server_count(block, leaf, findings);
-    for ip in block.peek_all::<IpAddr>(leaf).into_iter().take(MAX_SERVERS) {
+    for ip in block
+        .get_all_if_valid::<IpAddr>(leaf)
+        .into_iter()
+        .take(MAX_SERVERS)
+    {
         let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
         if unusable_reason(ip).is_some() || is_link_local || router.has_own_address(ip) {
             let reason = format!("{ip} is not a routable address of another host");

@@ -20,7 +20,7 @@ use crate::schema::{Branch, Item, Leaf};
 use crate::value::canonical_keys;
 
 /// Maps the node and name of a shared interface on one node to the node and name of its counterpart on the other.
-type CounterpartMap = HashMap<Vec<LocatedText>, Vec<LocatedText>>;
+type PeerInterfaceMap = HashMap<Vec<LocatedText>, Vec<LocatedText>>;
 
 /// Returns a copy of `config` with all derived settings added.
 pub(super) fn with_derived_settings(config: &Block, findings: &mut Findings) -> Block {
@@ -30,23 +30,23 @@ pub(super) fn with_derived_settings(config: &Block, findings: &mut Findings) -> 
         let is_mirrored = expand_mirror(router, findings);
         global_id::assign_global_ids(router, findings);
         add_default_group(router, findings);
-        let (devices, interfaces) = counterpart_maps(&view::router_view(router));
+        let (devices, interfaces) = peer_interface_maps(&view::router_view(router));
         // Entering a block copies it, so routes without a next hop are skipped.
         let routes = router
             .blocks(&SERVICE_ROUTE)
             .filter(|it| it.block(&NEXT_HOP).is_some());
         for keys in routes.map(|it| it.keys.clone()).collect::<Vec<_>>() {
             let route = router.child_or_insert(&SERVICE_ROUTE, &keys, None);
-            add_other_halves(route, &NEXT_HOP, &interfaces, findings);
+            copy_entries_for_peer_node(route, &NEXT_HOP, &interfaces, findings);
         }
         // Without `mirror`, a static route through one half exists on that node only.
         if is_mirrored {
             for group in router.blocks_mut(&REDUNDANCY_GROUP) {
-                add_other_halves(group, &MEMBER, &devices, findings);
+                copy_entries_for_peer_node(group, &MEMBER, &devices, findings);
             }
             let instances = router.blocks_mut(&ROUTING);
             for route in instances.flat_map(|it| it.blocks_mut(&STATIC_ROUTE)) {
-                add_other_halves(route, &NEXT_HOP_INTERFACE, &interfaces, findings);
+                copy_entries_for_peer_node(route, &NEXT_HOP_INTERFACE, &interfaces, findings);
             }
         }
     }
@@ -73,7 +73,7 @@ fn expand_mirror(router: &mut Block, findings: &mut Findings) -> bool {
         return false;
     }
     let node = router.child_or_insert(&NODE, &written.keys, None);
-    findings.record_copy(&original, node);
+    findings.record_derived_block(&original, node);
     for leaf in PROCESSOR_SETTINGS {
         overlay_leaf(node, &original, leaf);
     }
@@ -89,7 +89,7 @@ fn expand_mirror(router: &mut Block, findings: &mut Findings) -> bool {
 }
 
 fn is_mirrored(device: &Block) -> bool {
-    device.within(&VRRP).is_true(&VRRP_ENABLED) || view::is_host(device)
+    device.child_or_self(&VRRP).is_true(&VRRP_ENABLED) || view::is_host(device)
 }
 
 /// Whether a schema item is copied to a `mirror` node; utility addresses, the priority and unicast peers are not.
@@ -159,7 +159,7 @@ fn node_and_name_keys(node: &str, name: &str) -> Vec<LocatedText> {
 }
 
 /// Maps each shared device-interface, and each shared network-interface, to its counterpart on the other node.
-fn counterpart_maps(router: &view::Router<'_>) -> (CounterpartMap, CounterpartMap) {
+fn peer_interface_maps(router: &view::Router<'_>) -> (PeerInterfaceMap, PeerInterfaceMap) {
     let devices = router.devices().filter_map(|it| {
         let other = router.peer_device(it)?;
         Some((
@@ -179,10 +179,10 @@ fn counterpart_maps(router: &view::Router<'_>) -> (CounterpartMap, CounterpartMa
 
 /// For each entry of `list` that names a shared interface on only one node, adds a copy for the other node. The copy
 /// follows the original, so both nodes have the same order of preference.
-fn add_other_halves(
+fn copy_entries_for_peer_node(
     parent: &mut Block,
     list: &'static Branch,
-    halves: &CounterpartMap,
+    halves: &PeerInterfaceMap,
     findings: &mut Findings,
 ) {
     let missing: Vec<_> = parent
@@ -197,7 +197,7 @@ fn add_other_halves(
         findings.require_version(ClusterVersion::V16, &entry, "implied other half");
         let copy = parent.child_or_insert(list, other, entry.at);
         overlay_block(copy, &entry, |_| true);
-        findings.record_copy(&entry, copy);
+        findings.record_derived_block(&entry, copy);
         parent.move_entry(list, [other, &entry.keys], |original| {
             original.map_or(0, |it| it + 1)
         });

@@ -11,7 +11,7 @@ use super::view::Router;
 use crate::candidate::{Block, LocatedText};
 use crate::findings::Findings;
 use crate::schema::firewall::{
-    ADDRESS_SET, ASSERTION, ASSERTION_REACHES, DESTINATION, DESTINATION_PORT, EGRESS_INTERFACE,
+    ADDRESS_SET, ASSERTION, ASSERTION_EXPECTATION, DESTINATION, DESTINATION_PORT, EGRESS_INTERFACE,
     FIREWALL, HOST_NAME, ICMP_TYPE, INGRESS_INTERFACE, MAX_FETCHED_SETS, MAX_HOST_NAMES, MAX_RULES,
     MAX_SET_DEPTH, PORT_SET, PROTOCOL, RATE_LIMIT, RATE_LIMIT_PER, RULE, RULE_ACTION, RULE_ENABLED,
     SET_ADDRESS, SET_PORT, SET_URL, SOURCE, SOURCE_PORT, TENANT,
@@ -19,7 +19,7 @@ use crate::schema::firewall::{
 use crate::schema::interface::{DEVICE_INTERFACE, NETWORK_INTERFACE};
 use crate::schema::kind::term::{ParseCondition, parse_set_name};
 use crate::schema::{Branch, InvalidValue, Leaf, authority};
-use crate::valid::{Addresses, AssertionExpectation, IpProtocol, Ports, RuleAction, Term};
+use crate::valid::{Addresses, AssertionExpectation, IpProtocol, Negatable, Ports, RuleAction};
 
 /// The names of the tenants, interfaces and sets that firewall conditions may refer to.
 struct KnownNames<'a> {
@@ -61,7 +61,7 @@ pub(super) fn check_firewall(authority: &Block, routers: &[Router<'_>], findings
     }
     check_rules(firewall, findings);
     for assertion in firewall.blocks(&ASSERTION) {
-        if assertion.peek(&ASSERTION_REACHES) == Some(AssertionExpectation::Always)
+        if assertion.get_if_valid(&ASSERTION_EXPECTATION) == Some(AssertionExpectation::Always)
             && assertion.has(&EGRESS_INTERFACE)
         {
             let reason = "a flow without a route has no egress interface, so 'reaches always' could not detect it";
@@ -115,7 +115,7 @@ fn condition_values<'a, T: ParseCondition>(
     leaf: &'static Leaf,
 ) -> impl Iterator<Item = (&'a LocatedText, T)> {
     let words = block.leaf_values(leaf);
-    words.filter_map(|word| Some((word, Term::<T>::parse(&word.text).ok()?.value)))
+    words.filter_map(|word| Some((word, Negatable::<T>::parse(&word.text).ok()?.value)))
 }
 
 fn require_known_name(
@@ -127,7 +127,7 @@ fn require_known_name(
     if known.contains(name.as_str()) {
         return;
     }
-    findings.error_with(|| {
+    findings.error_lazy(|| {
         let near = crate::closest_match(name.as_str(), known.iter().copied().take(1_000));
         let next_step = match near {
             _ if name.as_str() == "any" => "omit the line to match everything".to_owned(),
@@ -150,7 +150,7 @@ fn check_sets(
     let mut pending: BTreeMap<_, _> = authority.blocks(list).map(|it| (it.key(), it)).collect();
     for _ in 0..MAX_SET_DEPTH {
         let names: BTreeSet<_> = pending.keys().copied().collect();
-        pending.retain(|_, set| set.texts(leaf).any(|it| names.contains(it)));
+        pending.retain(|_, set| set.value_texts(leaf).any(|it| names.contains(it)));
     }
     for set in pending.values() {
         let reason = format!("its sets contain each other, or nest more than {MAX_SET_DEPTH} deep");
@@ -227,7 +227,7 @@ fn check_rules(firewall: &Block, findings: &mut Findings) {
             findings.error(rule.block_problem("its number has a leading zero", "remove the zero"));
         }
         let refuses = matches!(
-            rule.peek(&RULE_ACTION),
+            rule.get_if_valid(&RULE_ACTION),
             Some(RuleAction::Drop | RuleAction::Reject)
         );
         if refuses && rule.has(&RATE_LIMIT) {

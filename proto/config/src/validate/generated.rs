@@ -43,7 +43,7 @@ impl Candidate {
     ///
     /// A shared interface gets them on both nodes. If `scope` is itself an empty adjacency, as after entering it in the
     /// shell, it is filled with the generated values.
-    pub fn override_generated(&mut self, scope: &Path) -> Vec<Path> {
+    pub fn make_adjacencies_explicit(&mut self, scope: &Path) -> Vec<Path> {
         let mut overridden = Vec::new();
         for it in self.adjacencies(scope) {
             let is_entered = |configured: &Block| {
@@ -76,7 +76,7 @@ impl Candidate {
             for interface in router.interfaces() {
                 for path in peer::generated_paths(&routers, router, interface) {
                     let is_it = |it: &&Block| {
-                        it.peek(&ADJACENCY_ADDRESS) == Some(path.remote)
+                        it.get_if_valid(&ADJACENCY_ADDRESS) == Some(path.remote)
                             && it.leaf_values(&PEER_NAME).any(|it| it.text == path.peer)
                     };
                     let configured = interface.block.blocks(&ADJACENCY).find(is_it);
@@ -93,7 +93,7 @@ impl Candidate {
                         .chain(router.peer_interface(interface));
                     // A mirror inherits the override.
                     let config_paths: Vec<_> = halves
-                        .filter(|it| !(it.shared && router.is_mirror(it.node)))
+                        .filter(|it| !(it.shared && router.is_mirror_node(it.node)))
                         .filter_map(|it| {
                             Some(interface_path(authority, router, it)?.with_step(step.clone()))
                         })

@@ -52,7 +52,7 @@ pub(super) fn assign_global_ids(router: &mut Block, findings: &mut Findings) {
             let interfaces = device.blocks_mut(&NETWORK_INTERFACE);
             for interface in interfaces.filter(|it| !it.has(&GLOBAL_ID)) {
                 findings.require_version(ClusterVersion::V16, interface, "derived global-id");
-                if let Some((seed, vlan)) = seed.zip(interface.peek(&VLAN)) {
+                if let Some((seed, vlan)) = seed.zip(interface.get_if_valid(&VLAN)) {
                     let (text, at) = (derive_global_id(seed, vlan).to_string(), interface.at);
                     interface.put(&GLOBAL_ID, LocatedText { text, at });
                 }
@@ -78,7 +78,7 @@ pub(super) fn check_global_ids(router: &Router<'_>, findings: &mut Findings) {
                         "{} of node {} has this id{}",
                         first.name,
                         first.node,
-                        first.block.line_suffix(&GLOBAL_ID)
+                        first.block.line_number_note(&GLOBAL_ID)
                     ),
                     format!(
                         "give the newer interface an unused global-id below {FIRST_DERIVED_ID}"

@@ -17,10 +17,10 @@ pub(super) fn check_groups(router: &Router<'_>, findings: &mut Findings) {
     let mut grouped: Vec<&Device<'_>> = Vec::new();
     for group in groups {
         let members = resolve_members(router, group, findings);
-        check_single_membership(&members, &grouped, findings);
-        check_both_halves_are_members(router, group, &members, findings);
+        check_device_in_one_group(&members, &grouped, findings);
+        check_peer_devices_in_group(router, group, &members, findings);
         check_consistent_settings(&members, findings);
-        check_advert_source(group, &members, findings);
+        check_vrrp_source_address(group, &members, findings);
         let devices = members.iter().map(|(_, device)| *device);
         let listed: Vec<_> = devices.clone().collect();
         tracking::check_tracking(router, group, &listed, findings);
@@ -72,7 +72,11 @@ fn check_multiple_groups(router: &Router<'_>, groups: &[&Block], findings: &mut 
 
 /// Checks that at least one member of a redundancy-group has a source address for VRRP advertisements; members without
 /// one follow that member's election.
-fn check_advert_source(group: &Block, members: &[(&Block, &Device<'_>)], findings: &mut Findings) {
+fn check_vrrp_source_address(
+    group: &Block,
+    members: &[(&Block, &Device<'_>)],
+    findings: &mut Findings,
+) {
     let mut devices = members.iter().map(|(_, device)| device);
     if !members.is_empty() && devices.all(|it| it.advertising_interface().is_none()) {
         findings.error(group.block_problem(
@@ -83,7 +87,7 @@ fn check_advert_source(group: &Block, members: &[(&Block, &Device<'_>)], finding
 }
 
 /// Checks that no member already belongs to another group.
-fn check_single_membership(
+fn check_device_in_one_group(
     members: &[(&Block, &Device<'_>)],
     grouped: &[&Device<'_>],
     findings: &mut Findings,
@@ -138,7 +142,7 @@ pub(super) fn named_device<'r, 'a>(
 }
 
 /// Checks that each member's counterpart on the other node is also in the group.
-fn check_both_halves_are_members(
+fn check_peer_devices_in_group(
     router: &Router<'_>,
     group: &Block,
     members: &[(&Block, &Device<'_>)],

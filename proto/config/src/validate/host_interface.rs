@@ -23,7 +23,10 @@ fn check_device(device: &Device<'_>, findings: &mut Findings) {
         let reason = "a host interface has no link to the other node";
         findings.error(vrrp.block_problem(reason, "remove vrrp"));
     }
-    let name: String = device.block.peek(&INTERFACE_NAME).unwrap_or_default();
+    let name: String = device
+        .block
+        .get_if_valid(&INTERFACE_NAME)
+        .unwrap_or_default();
     if name.starts_with("tandem-")
         || name.contains('%')
         || ["all", "default", "lo"].contains(&name.as_str())

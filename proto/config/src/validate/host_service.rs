@@ -23,7 +23,7 @@ pub(super) fn host_service_entries(
     let of_addresses = interface.blocks(&ADDRESS).flat_map(|address| {
         address
             .blocks(&ADDRESS_HOST_SERVICE)
-            .map(|entry| (address.peek(&IP_ADDRESS), entry))
+            .map(|entry| (address.get_if_valid(&IP_ADDRESS), entry))
     });
     of_addresses.chain(interface.blocks(&HOST_SERVICE).map(|entry| (None, entry)))
 }
@@ -76,7 +76,7 @@ fn check_ports(entry: &Block, kind: HostServiceType, findings: &mut Findings) {
             let reason = format!("the ports of {} are fixed", entry.key());
             let next_step = "use host-service custom for other ports";
             findings.error(transport.block_problem(reason, next_step));
-        } else if transport.peek(&PROTOCOL) == Some(TransportProtocol::Icmp) {
+        } else if transport.get_if_valid(&PROTOCOL) == Some(TransportProtocol::Icmp) {
             findings.error(
                 transport.block_problem("the router answers ICMP itself", "remove the transport"),
             );

@@ -19,7 +19,7 @@ use crate::schema::metrics::{
 };
 
 /// The minimum number of points in a retention tier.
-const MIN_POINTS: u64 = 12;
+const MIN_POINTS_PER_TIER: u64 = 12;
 /// The maximum sampling interval of the short tier.
 const MAX_SAMPLE_INTERVAL: Duration = Duration::from_mins(1);
 
@@ -33,7 +33,7 @@ pub(super) fn check_authority(authority: &Block, findings: &mut Findings) {
         for filter in profile.blocks(&FILTER) {
             let mut metrics = profile
                 .blocks(&METRIC)
-                .filter_map(|it| it.peek::<Metric>(&METRIC_ID));
+                .filter_map(|it| it.get_if_valid::<Metric>(&METRIC_ID));
             if let Some(metric) =
                 metrics.find(|it| !it.family.info().labels.contains(&filter.key()))
             {
@@ -46,7 +46,7 @@ pub(super) fn check_authority(authority: &Block, findings: &mut Findings) {
             }
         }
     }
-    for shelf in authority.within(&SHELVING).blocks(&SHELF) {
+    for shelf in authority.child_or_self(&SHELVING).blocks(&SHELF) {
         let criteria = [
             &CATEGORY,
             &SEVERITY,
@@ -65,10 +65,10 @@ pub(super) fn check_authority(authority: &Block, findings: &mut Findings) {
 }
 
 pub(super) fn check_router(authority: &Block, router: &Block, findings: &mut Findings) {
-    let profile = router.within(&THRESHOLD_PROFILE);
+    let profile = router.child_or_self(&THRESHOLD_PROFILE);
     for leaf in [&TRIGGER_THRESHOLD, &THREAD_THRESHOLD] {
-        if let Some(trigger) = profile.peek::<u8>(leaf)
-            && let Some(clear) = profile.peek::<u8>(&CLEAR_THRESHOLD)
+        if let Some(trigger) = profile.get_if_valid::<u8>(leaf)
+            && let Some(clear) = profile.get_if_valid::<u8>(&CLEAR_THRESHOLD)
             && clear >= trigger
         {
             let reason = format!("it is not below {}, {trigger}", leaf.name);
@@ -77,14 +77,14 @@ pub(super) fn check_router(authority: &Block, router: &Block, findings: &mut Fin
             break;
         }
     }
-    let metrics = router.within(&SYSTEM).within(&METRICS);
-    let coarsest = check_tiers(metrics.within(&RETENTION), findings);
+    let metrics = router.child_or_self(&SYSTEM).child_or_self(&METRICS);
+    let coarsest = check_tiers(metrics.child_or_self(&RETENTION), findings);
     for used in metrics.blocks(&PROFILE) {
         let names = || authority.blocks(&METRICS_PROFILE).map(Block::key);
         if !names().any(|name| name == used.key()) {
             findings.error(used.unknown_reference(&PROFILE_NAME, "metrics-profile", names()));
         }
-        if used.peek(&PROFILE_RETENTION) > coarsest {
+        if used.get_if_valid(&PROFILE_RETENTION) > coarsest {
             let reason = "that tier is not enabled, or a finer one is not";
             let next_step = "enable it, or name a finer one";
             findings.warning(used.leaf_problem(&PROFILE_RETENTION, reason, next_step));
@@ -105,8 +105,8 @@ struct TierSettings<'a> {
 fn check_tiers(retention: &Block, findings: &mut Findings) -> Option<Tier> {
     let mut finer = None;
     for (tier, branch, interval, duration) in RETENTION_TIERS {
-        let block = retention.within(branch);
-        let times = (block.peek(interval), block.peek(duration));
+        let block = retention.child_or_self(branch);
+        let times = (block.get_if_valid(interval), block.get_if_valid(duration));
         let (true, (Some(step), Some(kept))) = (block.is_true(&TIER_ENABLED), times) else {
             break;
         };
@@ -118,7 +118,7 @@ fn check_tiers(retention: &Block, findings: &mut Findings) -> Option<Tier> {
         };
         typed.check_limits(findings);
         if let Some(finer) = finer.replace(typed) {
-            typed.check_against_finer(finer, findings);
+            typed.check_against_finer_tier(finer, findings);
         }
     }
     finer.map(|coarsest| coarsest.tier)
@@ -133,18 +133,19 @@ impl TierSettings<'_> {
             findings.error(self.block.leaf_problem(self.interval.0, reason, next_step));
         }
         let points = self.duration.1.as_secs() / step.as_secs();
-        if !(MIN_POINTS..=MAX_POINTS).contains(&points) {
+        if !(MIN_POINTS_PER_TIER..=MAX_POINTS).contains(&points) {
             let reason = format!(
                 "the {name} tier would have {points} points of {}",
                 format_duration(step)
             );
-            let next_step =
-                format!("choose interval and duration for {MIN_POINTS} to {MAX_POINTS} points");
+            let next_step = format!(
+                "choose interval and duration for {MIN_POINTS_PER_TIER} to {MAX_POINTS} points"
+            );
             findings.error(self.block.leaf_problem(self.duration.0, reason, next_step));
         }
     }
 
-    fn check_against_finer(self, finer: Self, findings: &mut Findings) {
+    fn check_against_finer_tier(self, finer: Self, findings: &mut Findings) {
         let (name, step) = (self.tier.as_str(), self.interval.1);
         let (whole, part) = (step.as_secs(), finer.interval.1.as_secs());
         // A point counts its samples in 16 bits: 18 hours of one a second.

@@ -19,7 +19,7 @@ use crate::schema::multicast::{
 use crate::schema::router::{HOP_INTERFACE, MEMBER, MEMBER_DEVICE, MEMBER_NODE, REDUNDANCY_GROUP};
 use crate::schema::routing::{HOP_INTERFACE_NODE, ROUTER_ID, ROUTING};
 use crate::text::parse_prefix;
-use crate::valid::{Permission, RoutingPlacement, Scope, Source, is_group_range};
+use crate::valid::{Permission, RoutingPlacement, Scope, Source, is_multicast_prefix};
 
 /// The maximum number of PIM interfaces: Linux has 32 multicast interfaces, and pimd uses one for Register messages.
 const MAX_PIM_INTERFACES: usize = 31;
@@ -28,30 +28,34 @@ const MAX_PIM_INTERFACES: usize = 31;
 type InterfaceEntry<'a> = (&'a Block, &'a Interface<'a>);
 
 /// Whether `service` has only group addresses and `router` routes multicast, so that it needs no service-route.
-pub(super) fn is_routed_by_multicast(router: &Router<'_>, service: &Block) -> bool {
-    routes_multicast(router)
+pub(super) fn is_multicast_service(router: &Router<'_>, service: &Block) -> bool {
+    has_multicast_routing(router)
         && service.has(&SERVICE_ADDRESS)
         && group_ranges(service).count() == service.leaf_values(&SERVICE_ADDRESS).count()
 }
 
-fn routes_multicast(router: &Router<'_>) -> bool {
+fn has_multicast_routing(router: &Router<'_>) -> bool {
     [&IGMP, &MLD, &PIM]
         .into_iter()
-        .any(|it| router.block.within(&ROUTING).block(it).is_some())
+        .any(|it| router.block.child_or_self(&ROUTING).block(it).is_some())
 }
 
 fn group_ranges(service: &Block) -> impl Iterator<Item = IpNet> {
-    let prefixes = service.texts(&SERVICE_ADDRESS).filter_map(parse_prefix);
-    prefixes.filter(is_group_range)
+    let prefixes = service
+        .value_texts(&SERVICE_ADDRESS)
+        .filter_map(parse_prefix);
+    prefixes.filter(is_multicast_prefix)
 }
 
 pub(super) fn check_multicast(authority: &Block, routers: &[Router<'_>], findings: &mut Findings) {
     let tenants: BTreeSet<&str> = authority.blocks(&TENANT).map(Block::key).collect();
     for service in authority.blocks(&SERVICE) {
         for rule in service.blocks(&SENDER_POLICY) {
-            let tenant = rule.peek::<Source>(&ACCESS_SOURCE).and_then(|it| it.tenant);
+            let tenant = rule
+                .get_if_valid::<Source>(&ACCESS_SOURCE)
+                .and_then(|it| it.tenant);
             if tenant.is_some_and(|it| !tenants.contains(it.as_str())) {
-                findings.error_with(|| {
+                findings.error_lazy(|| {
                     rule.unknown_reference(&ACCESS_SOURCE, "tenant", tenants.iter().copied())
                 });
             }
@@ -62,7 +66,7 @@ pub(super) fn check_multicast(authority: &Block, routers: &[Router<'_>], finding
             }
         }
     }
-    if routers.iter().any(routes_multicast) {
+    if routers.iter().any(has_multicast_routing) {
         check_services(authority, findings);
     }
     for router in routers {
@@ -85,18 +89,19 @@ fn check_services(authority: &Block, findings: &mut Findings) {
                 findings.error(service.block_problem(reason, next_step));
             }
         }
-        if service.peek(&SERVICE_SCOPE) == Some(Scope::Private)
+        if service.get_if_valid(&SERVICE_SCOPE) == Some(Scope::Private)
             && !service
                 .blocks(&SENDER_POLICY)
-                .any(|it| it.peek(&PERMISSION) == Some(Permission::Allow))
+                .any(|it| it.get_if_valid(&PERMISSION) == Some(Permission::Allow))
         {
             let reason = "it is private and allows no multicast sender";
             let next_step = "add a multicast-sender-policy";
             findings.warning(service.block_problem(reason, next_step));
         }
         for rule in service.blocks(&ACCESS_POLICY) {
-            if let Some(IpNet::V6(prefix)) =
-                rule.peek::<Source>(&ACCESS_SOURCE).and_then(|it| it.prefix)
+            if let Some(IpNet::V6(prefix)) = rule
+                .get_if_valid::<Source>(&ACCESS_SOURCE)
+                .and_then(|it| it.prefix)
                 && prefix.prefix_len() > 0
                 && !prefix.addr().is_unicast_link_local()
             {
@@ -110,14 +115,18 @@ fn check_services(authority: &Block, findings: &mut Findings) {
 }
 
 fn check_router(router: &Router<'_>, findings: &mut Findings) {
-    let routing = router.block.within(&ROUTING);
+    let routing = router.block.child_or_self(&ROUTING);
     let [igmp, mld, pim] = [
         (&IGMP, &IGMP_INTERFACE),
         (&MLD, &MLD_INTERFACE),
         (&PIM, &PIM_INTERFACE),
     ]
     .map(|(protocol, list)| {
-        resolve_interfaces(router, routing.within(protocol).blocks(list), findings)
+        resolve_interfaces(
+            router,
+            routing.child_or_self(protocol).blocks(list),
+            findings,
+        )
     });
     check_upstreams(router, &igmp, findings);
     check_upstreams(router, &mld, findings);
@@ -209,8 +218,8 @@ fn check_pim_interfaces(
     let members = groups.skip(1).flat_map(|it| it.blocks(&MEMBER));
     let devices = members.filter_map(|it| {
         router
-            .node(&it.peek::<String>(&MEMBER_NODE)?)?
-            .device(&it.peek::<String>(&MEMBER_DEVICE)?)
+            .node(&it.get_if_valid::<String>(&MEMBER_NODE)?)?
+            .device(&it.get_if_valid::<String>(&MEMBER_DEVICE)?)
     });
     let interfaces = devices.flat_map(|it| &it.interfaces);
     let elsewhere: BTreeSet<_> = interfaces.map(|it| it.giid).collect();
@@ -224,8 +233,8 @@ fn check_pim_interfaces(
 
 fn check_pim_ranges(pim: &Block, findings: &mut Findings) {
     for entry in pim.blocks(&RENDEZVOUS_POINT).chain(pim.blocks(&SSM_RANGE)) {
-        let range = entry.peek::<IpNet>(&GROUP_RANGE);
-        if range.is_some_and(|it| it.addr().is_ipv6() || !is_group_range(&it)) {
+        let range = entry.get_if_valid::<IpNet>(&GROUP_RANGE);
+        if range.is_some_and(|it| it.addr().is_ipv6() || !is_multicast_prefix(&it)) {
             let reason = "it is not a range of IPv4 groups";
             let next_step = "type a prefix within 224.0.0.0/4";
             findings.error(entry.block_problem(reason, next_step));
@@ -234,7 +243,7 @@ fn check_pim_ranges(pim: &Block, findings: &mut Findings) {
     let is_unicast =
         |ip| matches!(ip, IpAddr::V4(ip) if matches!(ip.octets(), [1..=126 | 128..=223, ..]));
     let entries = pim.blocks(&RENDEZVOUS_POINT);
-    for entry in entries.filter(|it| !it.peek(&RP_ADDRESS).is_none_or(is_unicast)) {
+    for entry in entries.filter(|it| !it.get_if_valid(&RP_ADDRESS).is_none_or(is_unicast)) {
         let reason = "it is not an IPv4 unicast address";
         let next_step = "type the address of the rendezvous point";
         findings.error(entry.leaf_problem(&RP_ADDRESS, reason, next_step));

@@ -12,8 +12,8 @@ use crate::findings::Findings;
 use crate::schema::authority::TENANT;
 use crate::schema::interface::SOURCE_NAT;
 use crate::schema::nat::{
-    ADDRESS_POOL, BIDIRECTIONAL_NAT, EGRESS_POOL, HOP_POOL, LOCAL_IP, MAPPING_EGRESS, NAT_POOL,
-    POOL_PREFIX, POOL_TENANT, POOL_TYPE, REMOTE_IP,
+    ADDRESS_POOL, BIDIRECTIONAL_NAT, BIDIRECTIONAL_NAT_EGRESS, EGRESS_POOL, LOCAL_IP, NAT_POOL,
+    NEXT_HOP_NAT_POOL, POOL_PREFIX, POOL_TENANT, POOL_TYPE, REMOTE_IP,
 };
 use crate::schema::router::{GATEWAY_IP, NEXT_HOP, SERVICE_ROUTE};
 use crate::valid::PoolType;
@@ -58,10 +58,10 @@ pub(super) fn check_nat<'a>(
     for pool in router.block.blocks(&NAT_POOL) {
         check_pool_tenants(authority, pool, findings);
         for entry in pool.blocks(&ADDRESS_POOL) {
-            let Some(prefix) = entry.peek::<IpNet>(&POOL_PREFIX) else {
+            let Some(prefix) = entry.get_if_valid::<IpNet>(&POOL_PREFIX) else {
                 continue;
             };
-            let is_dynamic = entry.peek(&POOL_TYPE) == Some(PoolType::Dynamic);
+            let is_dynamic = entry.get_if_valid(&POOL_TYPE) == Some(PoolType::Dynamic);
             pooled.insert_checked(prefix, entry, findings);
             check_prefix_is_free(&taken, (prefix, entry), is_dynamic, findings);
             if is_dynamic {
@@ -76,14 +76,17 @@ pub(super) fn check_nat<'a>(
             }
         }
     }
-    check_pool_users(router, findings);
+    check_pool_references(router, findings);
     let mut public = NatPrefixes::default();
     for node in &router.nodes {
         let mut claimed = pooled.clone();
         let interfaces = node.interfaces();
         for block in interfaces.flat_map(|it| it.block.blocks(&BIDIRECTIONAL_NAT)) {
-            if let Some((local, remote)) = block.peek(&LOCAL_IP).zip(block.peek(&REMOTE_IP)) {
-                check_mapping(node, block, [local, remote], findings);
+            if let Some((local, remote)) = block
+                .get_if_valid(&LOCAL_IP)
+                .zip(block.get_if_valid(&REMOTE_IP))
+            {
+                check_bidirectional_nat(node, block, [local, remote], findings);
                 claimed.insert_checked(local, block, findings);
                 claimed.insert_checked(remote, block, findings);
                 check_prefix_is_free(&taken, (remote, block), false, findings);
@@ -134,7 +137,12 @@ pub(super) type TakenAddresses<'a> = BTreeMap<IpAddr, (AddressPurpose, &'a Block
 
 pub(super) fn taken_addresses<'a>(router: &Router<'a>) -> TakenAddresses<'a> {
     let mut taken: TakenAddresses<'a> = next_hops(router)
-        .filter_map(|hop| Some((hop.peek(&GATEWAY_IP)?, (AddressPurpose::Gateway, hop))))
+        .filter_map(|hop| {
+            Some((
+                hop.get_if_valid(&GATEWAY_IP)?,
+                (AddressPurpose::Gateway, hop),
+            ))
+        })
         .collect();
     for address in router.interfaces().flat_map(|it| &it.addresses) {
         let broadcast = address
@@ -189,7 +197,7 @@ fn check_prefix_is_free(
     }
 }
 
-fn check_mapping(
+fn check_bidirectional_nat(
     node: &Node<'_>,
     block: &Block,
     [local, remote]: [IpNet; 2],
@@ -200,11 +208,11 @@ fn check_mapping(
         let next_step = "type two prefixes of the same size";
         findings.error(block.leaf_problem(&REMOTE_IP, reason, next_step));
     }
-    let mut egress = block.texts(&MAPPING_EGRESS);
+    let mut egress = block.value_texts(&BIDIRECTIONAL_NAT_EGRESS);
     if egress.any(|it| node.interface(it).is_none()) {
-        findings.error_with(|| {
+        findings.error_lazy(|| {
             let known = node.interfaces().map(|it| it.name);
-            block.unknown_reference(&MAPPING_EGRESS, "network-interface", known)
+            block.unknown_reference(&BIDIRECTIONAL_NAT_EGRESS, "network-interface", known)
         });
     }
 }
@@ -218,10 +226,12 @@ fn check_pool_tenants(authority: &Block, pool: &Block, findings: &mut Findings) 
     let mut served = BTreeMap::new();
     for entry in pool.blocks(&ADDRESS_POOL) {
         references::check_reference(entry, &POOL_TENANT, (authority, &TENANT), findings);
-        let Some(prefix) = entry.peek::<IpNet>(&POOL_PREFIX) else {
+        let Some(prefix) = entry.get_if_valid::<IpNet>(&POOL_PREFIX) else {
             continue;
         };
-        let named = entry.texts(&POOL_TENANT).map(|it| format!("tenant {it}"));
+        let named = entry
+            .value_texts(&POOL_TENANT)
+            .map(|it| format!("tenant {it}"));
         for users in named.chain((!entry.has(&POOL_TENANT)).then(|| "all other tenants".to_owned()))
         {
             if let Some(other) = served.insert((users.clone(), prefix.addr().is_ipv4()), entry) {
@@ -233,12 +243,12 @@ fn check_pool_tenants(authority: &Block, pool: &Block, findings: &mut Findings) 
     }
 }
 
-fn check_pool_users(router: &Router<'_>, findings: &mut Findings) {
+fn check_pool_references(router: &Router<'_>, findings: &mut Findings) {
     let mut used = BTreeSet::new();
     let interfaces = router.interfaces().map(|it| (it.block, &EGRESS_POOL));
-    for (block, leaf) in interfaces.chain(next_hops(router).map(|it| (it, &HOP_POOL))) {
+    for (block, leaf) in interfaces.chain(next_hops(router).map(|it| (it, &NEXT_HOP_NAT_POOL))) {
         references::check_reference(block, leaf, (router.block, &NAT_POOL), findings);
-        used.extend(block.texts(leaf));
+        used.extend(block.value_texts(leaf));
         if block.has(&EGRESS_POOL) && block.is_true(&SOURCE_NAT) {
             findings.error(block.leaf_problem(
                 leaf,

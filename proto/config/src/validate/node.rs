@@ -35,8 +35,8 @@ pub(super) fn check_nodes(router: &Router<'_>, findings: &mut Findings) {
 }
 
 fn check_processors(node: &Node<'_>, findings: &mut Findings) {
-    let scaling: Option<bool> = node.block.peek(&SESSION_SETUP_SCALING);
-    let mode: Option<ProcessorMode> = node.block.peek(&SESSION_PROCESSOR_MODE);
+    let scaling: Option<bool> = node.block.get_if_valid(&SESSION_SETUP_SCALING);
+    let mode: Option<ProcessorMode> = node.block.get_if_valid(&SESSION_PROCESSOR_MODE);
     let counted = node.block.has(&SESSION_PROCESSOR_COUNT);
     match mode {
         Some(ProcessorMode::Manual) if scaling == Some(false) => {

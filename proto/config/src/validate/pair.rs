@@ -25,7 +25,7 @@ pub(super) fn check_shared_interfaces(router: &Router<'_>, findings: &mut Findin
             } else {
                 first
             };
-            if first.repeats_vrid(vrid) || second.repeats_vrid(vrid) {
+            if first.has_duplicate_vrid(vrid) || second.has_duplicate_vrid(vrid) {
                 let reason = format!(
                     "several ports use its vrid, and node {} has none with this name and vrid",
                     other.name
@@ -33,7 +33,7 @@ pub(super) fn check_shared_interfaces(router: &Router<'_>, findings: &mut Findin
                 let next_step = "give both halves the same name and vrid";
                 findings.error(device.block.block_problem(reason, next_step));
             } else {
-                report_missing_half(device, other.name, other.device(device.name), findings);
+                report_missing_peer_device(device, other.name, other.device(device.name), findings);
             }
         }
     }
@@ -44,7 +44,7 @@ pub(super) fn check_shared_interfaces(router: &Router<'_>, findings: &mut Findin
     }
 }
 
-fn report_missing_half(
+fn report_missing_peer_device(
     device: &Device<'_>,
     other_node: &str,
     namesake: Option<&Device<'_>>,
@@ -85,7 +85,7 @@ fn compare_shared_devices(device: &Device<'_>, other: &Device<'_>, findings: &mu
 
 fn compare_leaf(ours: &Block, theirs: &Block, leaf: &'static Leaf, findings: &mut Findings) {
     if !has_same_value(ours, theirs, leaf) {
-        let reason = match ours.texts(leaf).next().or(leaf.default_value()) {
+        let reason = match ours.value_texts(leaf).next().or(leaf.default_value()) {
             Some(value) => format!("it is {value} in the other half ({})", ours.path),
             None => format!("the other half has none ({})", ours.path),
         };

@@ -30,7 +30,7 @@ pub(super) struct PeerPath<'a> {
 }
 
 impl PeerPath<'_> {
-    fn has_same_remote(&self, other: &Self) -> bool {
+    fn has_same_peer_and_address(&self, other: &Self) -> bool {
         (self.peer, self.remote) == (other.peer, other.remote)
     }
 }
@@ -44,14 +44,14 @@ pub(super) fn peer_paths<'a>(
     let typed = interface.block.blocks(&ADJACENCY).filter_map(|block| {
         Some(PeerPath {
             peer: &block.first_value(&PEER_NAME)?.text,
-            remote: block.peek(&ADJACENCY_ADDRESS)?,
+            remote: block.get_if_valid(&ADJACENCY_ADDRESS)?,
             block,
             remote_block: block,
         })
     });
     let mut paths: Vec<_> = typed.collect();
     for path in generated_paths(routers, router, interface) {
-        if !paths.iter().any(|it| it.has_same_remote(&path)) {
+        if !paths.iter().any(|it| it.has_same_peer_and_address(&path)) {
             paths.push(path);
         }
     }
@@ -81,7 +81,7 @@ pub(super) fn generated_paths<'a>(
                     block,
                     remote_block,
                 };
-                if !paths.iter().any(|it| it.has_same_remote(&path)) {
+                if !paths.iter().any(|it| it.has_same_peer_and_address(&path)) {
                     paths.push(path);
                 }
             }
@@ -121,11 +121,11 @@ fn remote_waypoints<'a>(interface: &Interface<'a>, ours: &Block) -> Vec<(IpAddr,
     let Some(theirs) = neighborhoods(interface).find(|it| it.key() == ours.key()) else {
         return Vec::new();
     };
-    let topology = theirs.peek::<Topology>(&TOPOLOGY);
-    if topology == ours.peek(&TOPOLOGY) && topology != Some(Topology::Mesh) {
+    let topology = theirs.get_if_valid::<Topology>(&TOPOLOGY);
+    if topology == ours.get_if_valid(&TOPOLOGY) && topology != Some(Topology::Mesh) {
         return Vec::new();
     }
-    let external: Option<IpAddr> = theirs.peek(&EXTERNAL_NAT_ADDRESS);
+    let external: Option<IpAddr> = theirs.get_if_valid(&EXTERNAL_NAT_ADDRESS);
     let of_family = |family: IpAddr| {
         let own = local_waypoint(interface, family)?.ip;
         let external = external.filter(|it| it.is_ipv4() == family.is_ipv4());
@@ -138,15 +138,15 @@ fn remote_waypoints<'a>(interface: &Interface<'a>, ours: &Block) -> Vec<(IpAddr,
 pub(super) fn check_security_policies(authority: &Block, findings: &mut Findings) {
     let names = || authority.blocks(&SECURITY).map(Block::key);
     for service in authority.blocks(&crate::schema::authority::SERVICE) {
-        let mut wanted = service.texts(&SERVICE_SECURITY);
+        let mut wanted = service.value_texts(&SERVICE_SECURITY);
         if wanted.any(|word| !names().any(|name| name == word)) {
             findings.error(service.unknown_reference(&SERVICE_SECURITY, "security", names()));
         }
     }
     for security in authority.blocks(&SECURITY) {
         let keys = security.blocks(&PRE_SHARED_KEY);
-        let ids: Vec<u32> = keys.filter_map(|key| key.peek(&KEY_ID)).collect();
-        let send_key = security.peek(&SEND_KEY);
+        let ids: Vec<u32> = keys.filter_map(|key| key.get_if_valid(&KEY_ID)).collect();
+        let send_key = security.get_if_valid(&SEND_KEY);
         if security.block(&PRE_SHARED_KEY).is_none() {
             findings.error(security.block_problem("it has no key", "add key 1 with a secret"));
         } else if send_key.is_some_and(|id| !ids.contains(&id)) {
@@ -158,7 +158,7 @@ pub(super) fn check_security_policies(authority: &Block, findings: &mut Findings
             ));
         }
         for key in security.blocks(&PRE_SHARED_KEY) {
-            if key.texts(&SECRET).any(|it| it.len() < MIN_SECRET_LEN) {
+            if key.value_texts(&SECRET).any(|it| it.len() < MIN_SECRET_LEN) {
                 let reason = format!("its secret has fewer than {MIN_SECRET_LEN} characters");
                 let next_step = "take one from: openssl rand -hex 32";
                 findings.error(key.block_problem(reason, next_step));
@@ -196,7 +196,7 @@ pub(super) fn check_peers(
         }
         for list in [&ADJACENCY, &NEIGHBORHOOD] {
             for block in interface.block.blocks(list) {
-                check_waypoint_ports(block.within(&WAYPOINT_PORTS), findings);
+                check_waypoint_ports(block.child_or_self(&WAYPOINT_PORTS), findings);
             }
         }
         peers.extend(paths.iter().map(|path| path.peer));
@@ -219,7 +219,8 @@ pub(super) fn check_peers(
 }
 
 fn check_waypoint_ports(range: &Block, findings: &mut Findings) {
-    let [first, last] = [&FIRST_WAYPOINT_PORT, &LAST_WAYPOINT_PORT].map(|it| range.peek::<u16>(it));
+    let [first, last] =
+        [&FIRST_WAYPOINT_PORT, &LAST_WAYPOINT_PORT].map(|it| range.get_if_valid::<u16>(it));
     if let Some((first, last)) = first.zip(last)
         && (first..=last).len() < MIN_WAYPOINT_PORTS.into()
     {

@@ -46,7 +46,7 @@ pub(super) fn check_port_forwards(
     let services = services.values();
     for (service, routes) in services.filter(|(it, _)| it.is_true(&SERVICE_ENABLED)) {
         let is_forward = routes.iter().any(|it| it.has(&NAT_TARGET));
-        check_not_in_mapping(service, is_forward, mapped, findings);
+        check_outside_bidirectional_nat(service, is_forward, mapped, findings);
         if is_forward {
             let transports = matched_ports(service);
             for public in public_addresses(router, service, routes, findings) {
@@ -77,7 +77,7 @@ fn check_nat_target(
         let next_step = "add nat-target with the server's address";
         findings.error(route.block_problem(reason, next_step));
     }
-    if let Some(target) = route.peek::<IpAddr>(&NAT_TARGET)
+    if let Some(target) = route.get_if_valid::<IpAddr>(&NAT_TARGET)
         && (!is_unicast(target.into())
             || taken
                 .get(&target)
@@ -105,13 +105,13 @@ fn check_nat_target(
 
 /// Reports service addresses inside the public prefix of a 1:1 NAT mapping, which translates packets before any service
 /// can match them.
-fn check_not_in_mapping(
+fn check_outside_bidirectional_nat(
     service: &Block,
     is_forward: bool,
     mapped: &NatPrefixes<'_>,
     findings: &mut Findings,
 ) {
-    for prefix in service.peek_all::<IpNet>(&SERVICE_ADDRESS) {
+    for prefix in service.get_all_if_valid::<IpNet>(&SERVICE_ADDRESS) {
         if let Some((remote, other)) = mapped.overlapping(prefix)
             && remote.contains(&prefix)
         {
@@ -139,7 +139,7 @@ fn public_addresses<'a>(
     service_routes: &[&Block],
     findings: &mut Findings,
 ) -> BTreeSet<PublicAddress<'a>> {
-    let target = |route: &Block| route.peek::<IpAddr>(&NAT_TARGET);
+    let target = |route: &Block| route.get_if_valid::<IpAddr>(&NAT_TARGET);
     let is_served = |v4| {
         service_routes
             .iter()
@@ -148,7 +148,7 @@ fn public_addresses<'a>(
     let is_ipv4 =
         |public: &PublicAddress<'_>| !matches!(public, PublicAddress::Prefix(IpNet::V6(_)));
     let mut all = BTreeSet::new();
-    for prefix in service.peek_all::<IpNet>(&SERVICE_ADDRESS) {
+    for prefix in service.get_all_if_valid::<IpNet>(&SERVICE_ADDRESS) {
         all.insert(PublicAddress::Prefix(prefix));
         if !is_served(prefix.addr().is_ipv4()) {
             let reason = format!("no nat-target has the address family of {prefix}");

@@ -43,7 +43,7 @@ pub(super) fn check_protocols(router: &Router<'_>, findings: &mut Findings) {
         findings.error(routing.missing_leaf_problem(&ROUTER_ID));
     }
     check_dotted_quad(routing, &ROUTER_ID, findings);
-    if routing.peek(&ROUTER_ID) == Some(IpAddr::from([0; 4])) {
+    if routing.get_if_valid(&ROUTER_ID) == Some(IpAddr::from([0; 4])) {
         let reason = "it is not a valid router ID";
         let next_step = "type an IPv4 address of this router";
         findings.error(routing.leaf_problem(&ROUTER_ID, reason, next_step));
@@ -64,8 +64,8 @@ impl ProtocolChecker<'_> {
             self.check_neighbor(neighbor, findings);
         }
         let mode = block
-            .within(&bgp::GRACEFUL_RESTART)
-            .peek(&bgp::RESTART_MODE);
+            .child_or_self(&bgp::GRACEFUL_RESTART)
+            .get_if_valid(&bgp::RESTART_MODE);
         let moves = self.placement == RoutingPlacement::Active && self.router.nodes.len() > 1;
         if moves && mode.is_some_and(|mode: RestartMode| mode != RestartMode::Enabled) {
             let reason = "at a takeover its neighbors would withdraw all that it has announced";
@@ -81,7 +81,7 @@ impl ProtocolChecker<'_> {
                 findings.warning(neighbor.leaf_problem(leaf, reason, "add maximum-prefixes"));
             }
         }
-        let Some(address) = neighbor.peek::<IpAddr>(&bgp::NEIGHBOR_ADDRESS) else {
+        let Some(address) = neighbor.get_if_valid::<IpAddr>(&bgp::NEIGHBOR_ADDRESS) else {
             return;
         };
         let is_link_local = matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local());
@@ -104,7 +104,7 @@ impl ProtocolChecker<'_> {
         }
         for interface in near {
             if self.placement == RoutingPlacement::Active {
-                self.check_in_first_group(neighbor, interface, findings);
+                self.check_in_first_redundancy_group(neighbor, interface, findings);
             } else if interface.shared && interface.lacks_utility_address(address) {
                 let reason = format!(
                     "node {} has no address of its own on {}",
@@ -119,7 +119,7 @@ impl ProtocolChecker<'_> {
     fn check_ospf(&self, block: &Block, findings: &mut Findings) {
         check_redistribution(block, RouteSource::Ospf, findings);
         ospf_options::check_graceful_restart(self.router.block, block, findings);
-        let is_v6 = block.peek(&ospf::VERSION) == Some(OspfVersion::V3);
+        let is_v6 = block.get_if_valid(&ospf::VERSION) == Some(OspfVersion::V3);
         let mut seen = BTreeSet::new();
         for area in block.blocks(&ospf::AREA) {
             check_dotted_quad(area, &ospf::AREA_ID, findings);
@@ -152,7 +152,7 @@ impl ProtocolChecker<'_> {
             findings.error(entry.block_problem(reason, next_step));
         }
         let [hello, dead] =
-            [&ospf::HELLO_INTERVAL, &ospf::DEAD_INTERVAL].map(|it| entry.peek::<u16>(it));
+            [&ospf::HELLO_INTERVAL, &ospf::DEAD_INTERVAL].map(|it| entry.get_if_valid::<u16>(it));
         if hello.zip(dead).is_some_and(|(hello, dead)| dead <= hello) {
             let reason = "it expires before the next hello";
             let next_step = "type four times the hello-interval";
@@ -170,13 +170,15 @@ impl ProtocolChecker<'_> {
                 "add passive true, or set ha routing prefer active",
             )),
             RoutingPlacement::Both => {}
-            RoutingPlacement::Active => self.check_in_first_group(entry, interface, findings),
+            RoutingPlacement::Active => {
+                self.check_in_first_redundancy_group(entry, interface, findings);
+            }
         }
     }
 
     /// Checks that `interface` is in no redundancy-group other than the first, because the routing stack follows the
     /// first group.
-    fn check_in_first_group(
+    fn check_in_first_redundancy_group(
         &self,
         block: &Block,
         interface: &Interface<'_>,
@@ -186,7 +188,8 @@ impl ProtocolChecker<'_> {
             return;
         };
         let is_its = |member: &Block| {
-            let [node, name] = [&MEMBER_NODE, &MEMBER_DEVICE].map(|it| member.peek::<String>(it));
+            let [node, name] =
+                [&MEMBER_NODE, &MEMBER_DEVICE].map(|it| member.get_if_valid::<String>(it));
             (node.as_deref(), name.as_deref()) == (Some(device.node), Some(device.name))
         };
         let mut later = self.router.block.blocks(&REDUNDANCY_GROUP).skip(1);
@@ -205,7 +208,7 @@ impl ProtocolChecker<'_> {
 
 fn check_redistribution(block: &Block, own: RouteSource, findings: &mut Findings) {
     let sources = block.blocks(&REDISTRIBUTE);
-    for source in sources.filter(|source| source.peek(&REDISTRIBUTE_SOURCE) == Some(own)) {
+    for source in sources.filter(|source| source.get_if_valid(&REDISTRIBUTE_SOURCE) == Some(own)) {
         findings.error(source.block_problem("it is this protocol itself", "leave it out"));
     }
 }
@@ -222,7 +225,10 @@ fn check_unique_keys(block: &Block, list: &'static Branch, findings: &mut Findin
 
 /// Checks that `leaf` is a 32-bit ID in IPv4 notation, and not an IPv6 address.
 fn check_dotted_quad(block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
-    if block.peek(leaf).is_some_and(|id: IpAddr| id.is_ipv6()) {
+    if block
+        .get_if_valid(leaf)
+        .is_some_and(|id: IpAddr| id.is_ipv6())
+    {
         let reason = "it has more than 32 bits";
         findings.error(block.leaf_problem(leaf, reason, "type an IPv4 address"));
     }

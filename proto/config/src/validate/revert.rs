@@ -13,7 +13,7 @@ pub(super) fn check_revert_policy<'a>(
     mut members: impl Iterator<Item = &'a Device<'a>> + Clone,
     findings: &mut Findings,
 ) {
-    let Some(policy) = revert.peek(&REVERT_POLICY) else {
+    let Some(policy) = revert.get_if_valid(&REVERT_POLICY) else {
         return;
     };
     let unread: &[&'static Leaf] = match policy {
@@ -30,7 +30,7 @@ pub(super) fn check_revert_policy<'a>(
             findings.error(revert.leaf_problem(leaf, reason, next_step));
         }
     }
-    let priority = |device: &Device<'_>| device.vrrp?.peek::<u8>(&PRIORITY);
+    let priority = |device: &Device<'_>| device.vrrp?.get_if_valid::<u8>(&PRIORITY);
     let mut priorities = members.clone().filter_map(priority);
     if let Some(first) = priorities.next()
         && policy != RevertPolicy::Never

@@ -53,7 +53,7 @@ fn check_prefixes(interface: &Interface<'_>, findings: &mut Findings) {
 }
 
 fn check_lifetimes(options: &Block, findings: &mut Findings) {
-    let seconds = |leaf| options.peek::<u32>(leaf);
+    let seconds = |leaf| options.get_if_valid::<u32>(leaf);
     let interval = seconds(&RA_MAX_INTERVAL).unwrap_or(0);
     for leaf in [
         &RA_ROUTER_LIFETIME,

@@ -24,14 +24,14 @@ pub(super) fn check_services(authority: &Block, findings: &mut Findings) {
         }
         let policy = service.first_value(&SERVICE_POLICY_REF);
         if policy.is_some_and(|policy| !policies.contains(policy.text.as_str())) {
-            findings.error_with(|| {
+            findings.error_lazy(|| {
                 let known = policies.iter().copied();
                 service.unknown_reference(&SERVICE_POLICY_REF, "service-policy", known)
             });
         }
     }
     let services = authority.blocks(&SERVICE);
-    let named = services.flat_map(|it| it.texts(&SERVICE_POLICY_REF));
+    let named = services.flat_map(|it| it.value_texts(&SERVICE_POLICY_REF));
     let named: BTreeSet<&str> = named.collect();
     for policy in authority.blocks(&SERVICE_POLICY) {
         if !named.contains(policy.key()) {
@@ -58,7 +58,7 @@ fn has_no_protocol(block: &Block) -> bool {
 
 pub(super) fn check_transports(block: &Block, findings: &mut Findings) {
     for entry in block.blocks(&IP_PROTOCOL) {
-        let (problem, fix) = match entry.peek::<u8>(&PROTOCOL_NUMBER) {
+        let (problem, fix) = match entry.get_if_valid::<u8>(&PROTOCOL_NUMBER) {
             Some(1 | 58) => ("this number is ICMP", "use 'transport icmp'"),
             Some(6) => ("this number is TCP", "use 'transport tcp'"),
             Some(17) => ("this number is UDP", "use 'transport udp'"),
@@ -72,13 +72,13 @@ pub(super) fn check_transports(block: &Block, findings: &mut Findings) {
         findings.error(entry.block_problem(problem, fix));
     }
     for transport in block.blocks(&TRANSPORT) {
-        let icmp = transport.peek(&PROTOCOL) == Some(TransportProtocol::Icmp);
+        let icmp = transport.get_if_valid(&PROTOCOL) == Some(TransportProtocol::Icmp);
         for range in transport.blocks(&PORT_RANGE) {
             if icmp {
                 findings.error(range.block_problem("ICMP has no ports", "remove the port-range"));
             }
-            let first: Option<u16> = range.peek(&START_PORT);
-            let last: Option<u16> = range.peek(&END_PORT);
+            let first: Option<u16> = range.get_if_valid(&START_PORT);
+            let last: Option<u16> = range.get_if_valid(&END_PORT);
             if first.zip(last).is_some_and(|(first, last)| last < first) {
                 let reason = "the range ends before it starts";
                 let next_step = "type an end-port that is not below start-port";
@@ -97,14 +97,14 @@ pub(super) fn check_access_sources(
     let mut allows_any = false;
     let mut sources: BTreeMap<(Option<types::Name>, Option<IpNet>), &str> = BTreeMap::new();
     for access in service.blocks(&ACCESS_POLICY) {
-        allows_any |= access.peek(&PERMISSION) == Some(Permission::Allow);
-        let Some(source) = access.peek::<Source>(&ACCESS_SOURCE) else {
+        allows_any |= access.get_if_valid(&PERMISSION) == Some(Permission::Allow);
+        let Some(source) = access.get_if_valid::<Source>(&ACCESS_SOURCE) else {
             continue;
         };
         if let Some(tenant) = &source.tenant
             && !tenants.contains(tenant.as_str())
         {
-            findings.error_with(|| {
+            findings.error_lazy(|| {
                 access.unknown_reference(&ACCESS_SOURCE, "tenant", tenants.iter().copied())
             });
         }
@@ -118,16 +118,16 @@ pub(super) fn check_access_sources(
 
 /// Whether `service` exists to block traffic: it is private, and all of its access-policies deny.
 pub(super) fn is_deny_rule(service: &Block) -> bool {
-    service.peek(&SERVICE_SCOPE) == Some(Scope::Private)
+    service.get_if_valid(&SERVICE_SCOPE) == Some(Scope::Private)
         && service.block(&ACCESS_POLICY).is_some()
         && service
             .blocks(&ACCESS_POLICY)
-            .all(|it| it.peek(&PERMISSION) == Some(Permission::Deny))
+            .all(|it| it.get_if_valid(&PERMISSION) == Some(Permission::Deny))
 }
 
 fn check_access(service: &Block, tenants: &BTreeSet<&str>, findings: &mut Findings) {
     let allows_any = check_access_sources(service, tenants, findings);
-    let private = service.peek(&SERVICE_SCOPE) == Some(Scope::Private);
+    let private = service.get_if_valid(&SERVICE_SCOPE) == Some(Scope::Private);
     if private && !allows_any && !is_deny_rule(service) && service.is_true(&SERVICE_ENABLED) {
         let reason = "it is private and no access-policy allows any source, so it is unusable";
         let next_step = "add an access-policy with a tenant, or set scope public";
@@ -142,22 +142,22 @@ pub(super) type ProtocolPorts = (TransportProtocol, u16, u16);
 pub(super) fn matched_ports(block: &Block) -> Vec<Option<ProtocolPorts>> {
     let mut matched = Vec::new();
     for transport in block.blocks(&TRANSPORT) {
-        let Some(protocol) = transport.peek(&PROTOCOL) else {
+        let Some(protocol) = transport.get_if_valid(&PROTOCOL) else {
             continue;
         };
         if transport.block(&PORT_RANGE).is_none() {
             matched.push(Some((protocol, 0, u16::MAX)));
         }
         for range in transport.blocks(&PORT_RANGE) {
-            if let Some(first) = range.peek(&START_PORT) {
-                let last = range.peek(&END_PORT).unwrap_or(first);
+            if let Some(first) = range.get_if_valid(&START_PORT) {
+                let last = range.get_if_valid(&END_PORT).unwrap_or(first);
                 matched.push(Some((protocol, first, last)));
             }
         }
     }
     let numbers = block
         .blocks(&IP_PROTOCOL)
-        .filter_map(|it| it.peek(&PROTOCOL_NUMBER));
+        .filter_map(|it| it.get_if_valid(&PROTOCOL_NUMBER));
     matched.extend(numbers.map(|it| Some((TransportProtocol::Other(it), 0, u16::MAX))));
     if has_no_protocol(block) {
         matched.push(None);
@@ -171,7 +171,7 @@ fn check_duplicate_services(authority: &Block, findings: &mut Findings) {
     let mut taken: BTreeMap<(IpNet, Option<ProtocolPorts>), &str> = BTreeMap::new();
     let enabled = |service: &&Block| service.is_true(&SERVICE_ENABLED);
     for service in authority.blocks(&SERVICE).filter(enabled) {
-        let addresses = service.texts(&SERVICE_ADDRESS);
+        let addresses = service.value_texts(&SERVICE_ADDRESS);
         let prefixes: BTreeSet<_> = addresses.filter_map(crate::text::parse_prefix).collect();
         let all = matched_ports(service);
         for prefix in prefixes {

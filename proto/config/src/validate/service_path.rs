@@ -7,7 +7,7 @@ use ipnet::IpNet;
 
 use super::nat::is_unicast;
 use super::references::{self, resolve_reference};
-use super::service_route::has_explicit_paths;
+use super::service_route::has_next_hop_or_nat_target;
 use super::view::Router;
 use crate::candidate::Block;
 use crate::findings::Findings;
@@ -52,7 +52,7 @@ pub(super) fn check_service_paths(authority: &Block, router: &Router<'_>, findin
                 continue;
             };
             used.insert(profile.key());
-            if shares_family(authority, route, profile) == Some(false) {
+            if probes_match_route_family(authority, route, profile) == Some(false) {
                 let reason = "it has no probe-address of the route's address family";
                 let next_step = "add one to the profile";
                 findings.error(probe.leaf_problem(&PROFILE_NAME, reason, next_step));
@@ -75,7 +75,7 @@ fn check_route_options(route: &Block, findings: &mut Findings) {
         let next_step = "keep one of the two";
         findings.error(route.leaf_problem(&ROUTE_VECTOR, reason, next_step));
     }
-    if has_explicit_paths(route) {
+    if has_next_hop_or_nat_target(route) {
         return;
     }
     let (reason, fix) = (
@@ -94,8 +94,8 @@ fn check_route_options(route: &Block, findings: &mut Findings) {
 
 /// Whether the probe `profile` has an address in the family of the route's destinations; `None` if a value is invalid,
 /// which is reported elsewhere.
-fn shares_family(authority: &Block, route: &Block, profile: &Block) -> Option<bool> {
-    let destinations: Vec<IpNet> = match route.peek::<IpAddr>(&NAT_TARGET) {
+fn probes_match_route_family(authority: &Block, route: &Block, profile: &Block) -> Option<bool> {
+    let destinations: Vec<IpNet> = match route.get_if_valid::<IpAddr>(&NAT_TARGET) {
         Some(target) => vec![target.into()],
         None => resolve_reference(route, &SERVICE_NAME, (authority, &SERVICE))?
             .get_all(&SERVICE_ADDRESS)

@@ -11,7 +11,7 @@ use crate::findings::Findings;
 use crate::schema::authority::{SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED};
 use crate::schema::host_service::{ADDRESS_HOST_SERVICE, HOST_SERVICE};
 use crate::schema::interface::GATEWAY;
-use crate::schema::nat::{BIDIRECTIONAL_NAT, HOP_POOL, NAT_TARGET};
+use crate::schema::nat::{BIDIRECTIONAL_NAT, NAT_TARGET, NEXT_HOP_NAT_POOL};
 use crate::schema::peer::{INTER_ROUTER_SECURITY, ROUTE_PEER};
 use crate::schema::router::{
     GATEWAY_IP, HOP_INTERFACE, HOP_NODE, NEXT_HOP, SERVICE_NAME, SERVICE_ROUTE, USE_LEARNED_ROUTES,
@@ -29,12 +29,12 @@ pub(super) fn check_service_routes(
     let mut delivered: BTreeMap<&str, Vec<&Block>> = BTreeMap::new();
     let mut egress_interfaces: Vec<&Block> = Vec::new();
     for route in router.block.blocks(&SERVICE_ROUTE) {
-        check_delivery(route, findings);
+        check_single_forwarding_method(route, findings);
         let mut service = None;
         if let Some(word) = route.first_value(&SERVICE_NAME) {
             service = services.get(word.text.as_str()).copied();
             if service.is_none() {
-                findings.error_with(|| {
+                findings.error_lazy(|| {
                     let known = services.keys().copied();
                     route.unknown_reference(&SERVICE_NAME, "service", known)
                 });
@@ -52,7 +52,7 @@ pub(super) fn check_service_routes(
         if enabled
             && !delivered.contains_key(name)
             && !super::service::is_deny_rule(service)
-            && !super::multicast::is_routed_by_multicast(router, service)
+            && !super::multicast::is_multicast_service(router, service)
         {
             let reason = format!(
                 "no service-route delivers service {name}, so its packets are dropped here"
@@ -70,7 +70,7 @@ fn check_multiple_routes(routes: &[&Block], findings: &mut Findings) {
     for route in others {
         let feature = "several routes for one service";
         findings.require_version(types::ClusterVersion::V16, route, feature);
-        if !(has_explicit_paths(first) && has_explicit_paths(route)) {
+        if !(has_next_hop_or_nat_target(first) && has_next_hop_or_nat_target(route)) {
             let reason = format!(
                 "service-route {} delivers this service already",
                 first.key()
@@ -82,11 +82,11 @@ fn check_multiple_routes(routes: &[&Block], findings: &mut Findings) {
 }
 
 /// Whether a service-route has next-hops or a NAT target, instead of forwarding by the FIB or to peers.
-pub(super) fn has_explicit_paths(route: &Block) -> bool {
+pub(super) fn has_next_hop_or_nat_target(route: &Block) -> bool {
     route.has(&NAT_TARGET) || route.block(&NEXT_HOP).is_some()
 }
 
-fn check_delivery(route: &Block, findings: &mut Findings) {
+fn check_single_forwarding_method(route: &Block, findings: &mut Findings) {
     let learned = route.is_true(&USE_LEARNED_ROUTES);
     let hops = route.block(&NEXT_HOP).is_some();
     let peers = route.block(&ROUTE_PEER).is_some();
@@ -135,7 +135,7 @@ fn check_hops<'a>(
             warn_of_missing_gateway(route, hop, interface, service, findings);
         }
         if let Some(half) = router.peer_interface(interface) {
-            check_other_half(hop, half, &hops, findings);
+            check_peer_node_has_next_hop(hop, half, &hops, findings);
         }
         egress_interfaces.push(interface.block);
     }
@@ -143,7 +143,7 @@ fn check_hops<'a>(
 }
 
 fn check_gateway(hop: &Block, interface: &Interface<'_>, findings: &mut Findings) {
-    let Some(gateway) = hop.peek(&GATEWAY_IP) else {
+    let Some(gateway) = hop.get_if_valid(&GATEWAY_IP) else {
         return;
     };
     if interface.has_own_address(gateway) {
@@ -165,17 +165,17 @@ fn warn_of_missing_gateway(
     service: &Block,
     findings: &mut Findings,
 ) {
-    if interface.is_host || service.peek(&SERVICE_ENABLED) == Some(false) {
+    if interface.is_host_type || service.get_if_valid(&SERVICE_ENABLED) == Some(false) {
         return;
     }
-    let destinations: Vec<IpNet> = match route.peek::<IpAddr>(&NAT_TARGET) {
+    let destinations: Vec<IpNet> = match route.get_if_valid::<IpAddr>(&NAT_TARGET) {
         Some(target) => vec![target.into()],
-        None => service.peek_all(&SERVICE_ADDRESS),
+        None => service.get_all_if_valid(&SERVICE_ADDRESS),
     };
     let is_unreachable = |prefix: &&IpNet| {
         let v4 = prefix.addr().is_ipv4();
         let gateways = interface.addresses.iter().filter_map(|it| it.gateway);
-        let mut gateways = gateways.chain(hop.peek(&GATEWAY_IP));
+        let mut gateways = gateways.chain(hop.get_if_valid(&GATEWAY_IP));
         let mut subnets = interface.addresses.iter().filter_map(|it| it.subnet);
         let has_gateway = gateways.any(|it| it.is_ipv4() == v4)
             || (v4 && super::dhcp::is_client(interface.block));
@@ -203,8 +203,8 @@ fn check_families(
     service: &Block,
     findings: &mut Findings,
 ) {
-    let prefixes: Vec<IpNet> = service.peek_all(&SERVICE_ADDRESS);
-    let offers = |route: &Block, v4| match route.peek::<IpAddr>(&NAT_TARGET) {
+    let prefixes: Vec<IpNet> = service.get_all_if_valid(&SERVICE_ADDRESS);
+    let offers = |route: &Block, v4| match route.get_if_valid::<IpAddr>(&NAT_TARGET) {
         Some(target) => target.is_ipv4() == v4,
         None => prefixes.iter().any(|prefix| prefix.addr().is_ipv4() == v4),
     };
@@ -241,8 +241,8 @@ pub(super) fn has_family(interface: &Interface<'_>, v4: bool) -> bool {
 }
 
 fn check_gateway_family(hop: &Block, service: &Block, findings: &mut Findings) {
-    let prefixes: Vec<IpNet> = service.peek_all(&SERVICE_ADDRESS);
-    if let Some(gateway) = hop.peek::<IpAddr>(&GATEWAY_IP)
+    let prefixes: Vec<IpNet> = service.get_all_if_valid(&SERVICE_ADDRESS);
+    if let Some(gateway) = hop.get_if_valid::<IpAddr>(&GATEWAY_IP)
         && !prefixes.is_empty()
         && prefixes
             .iter()
@@ -256,7 +256,12 @@ fn check_gateway_family(hop: &Block, service: &Block, findings: &mut Findings) {
 }
 
 /// Checks that the other node has an equivalent next-hop, which it needs after a failover.
-fn check_other_half(hop: &Block, half: &Interface<'_>, hops: &[&Block], findings: &mut Findings) {
+fn check_peer_node_has_next_hop(
+    hop: &Block,
+    half: &Interface<'_>,
+    hops: &[&Block],
+    findings: &mut Findings,
+) {
     let names_half = |other: &&&Block| {
         let is = |leaf, name: &str| other.leaf_values(leaf).any(|word| word.text == name);
         is(&HOP_NODE, half.node) && is(&HOP_INTERFACE, half.name)
@@ -267,7 +272,7 @@ fn check_other_half(hop: &Block, half: &Interface<'_>, hops: &[&Block], findings
             format!("add next-hop {} {}", half.node, half.name),
         )),
         Some(other) => {
-            for leaf in [&GATEWAY_IP, &HOP_POOL] {
+            for leaf in [&GATEWAY_IP, &NEXT_HOP_NAT_POOL] {
                 if !crate::value::has_same_value(hop, other, leaf) {
                     let reason =
                         format!("the next-hop of node {} has a different value", half.node);
@@ -295,7 +300,7 @@ fn warn_of_unused_gateways(
         let has_peers = interface.block.has(&INTER_ROUTER_SECURITY);
         let used = has_peers
             || has_inbound_nat
-            || interface.is_host
+            || interface.is_host_type
             || interface.block.block(&HOST_SERVICE).is_some()
             || interface
                 .addresses

@@ -19,7 +19,7 @@ pub(super) fn check_collectors(authority: &Block, findings: &mut Findings) {
             let next_step = "delete an ipfix-collector or a syslog-collector";
             findings.error(collector.block_problem(reason, next_step));
         }
-        let address: Option<IpAddr> = collector.peek(&ADDRESS);
+        let address: Option<IpAddr> = collector.get_if_valid(&ADDRESS);
         if address
             .is_some_and(|it| it.is_unspecified() || it.is_multicast() || it == Ipv4Addr::BROADCAST)
         {

@@ -44,7 +44,7 @@ fn check_route(router: &Router<'_>, route: &Block, findings: &mut Findings) {
             "keep one of next-hop, next-hop-interface and blackhole",
         )),
     }
-    if let Some(next_hop) = route.peek(&STATIC_NEXT_HOP) {
+    if let Some(next_hop) = route.get_if_valid(&STATIC_NEXT_HOP) {
         check_gateway(router, route, next_hop, findings);
     }
     for leaf in [&RECURSIVE, &NEXT_HOP_TRACKED] {
@@ -54,18 +54,18 @@ fn check_route(router: &Router<'_>, route: &Block, findings: &mut Findings) {
             findings.error(route.leaf_problem(leaf, reason, next_step));
         }
     }
-    check_tracked(router, route, findings);
+    check_next_hop_is_tracked(router, route, findings);
     check_on_link(router, route, findings);
 }
 
-fn check_tracked(router: &Router<'_>, route: &Block, findings: &mut Findings) {
-    let next_hop: Option<IpAddr> = route.peek(&STATIC_NEXT_HOP);
+fn check_next_hop_is_tracked(router: &Router<'_>, route: &Block, findings: &mut Findings) {
+    let next_hop: Option<IpAddr> = route.get_if_valid(&STATIC_NEXT_HOP);
     let Some(next_hop) = next_hop.filter(|_| route.is_true(&NEXT_HOP_TRACKED)) else {
         return;
     };
     let groups = router.block.blocks(&REDUNDANCY_GROUP);
     let mut tracked = groups.flat_map(|group| group.blocks(&TRACK));
-    if !tracked.any(|track| track.peek(&TRACK_ADDRESS) == Some(next_hop)) {
+    if !tracked.any(|track| track.get_if_valid(&TRACK_ADDRESS) == Some(next_hop)) {
         let reason = format!("{next_hop} is not tracked");
         let next_step = format!("add track {next_hop} to the redundancy-group of its interface");
         findings.error(route.leaf_problem(&NEXT_HOP_TRACKED, reason, next_step));
@@ -73,7 +73,7 @@ fn check_tracked(router: &Router<'_>, route: &Block, findings: &mut Findings) {
 }
 
 fn check_gateway(router: &Router<'_>, route: &Block, next_hop: IpAddr, findings: &mut Findings) {
-    let prefix: Option<IpNet> = route.peek(&DESTINATION_PREFIX);
+    let prefix: Option<IpNet> = route.get_if_valid(&DESTINATION_PREFIX);
     if prefix.is_some_and(|prefix| prefix.addr().is_ipv4() != next_hop.is_ipv4()) {
         let reason = "prefix and next-hop are of different IP versions";
         let next_step = "type a next-hop of the prefix's version";

@@ -16,10 +16,10 @@ use crate::schema::telemetry::{
 const MAX_HEADERS_OR_ATTRIBUTES: usize = 32;
 
 pub(super) fn check_telemetry(router: &Block, findings: &mut Findings) {
-    let Some(block) = router.within(&SYSTEM).block(&OPENTELEMETRY) else {
+    let Some(block) = router.child_or_self(&SYSTEM).block(&OPENTELEMETRY) else {
         return;
     };
-    if let Some(endpoint) = block.peek::<String>(&ENDPOINT) {
+    if let Some(endpoint) = block.get_if_valid::<String>(&ENDPOINT) {
         check_endpoint(block, &endpoint, findings);
     }
     if block.has(&KEY_FILE) && !block.has(&CERTIFICATE_FILE) {
@@ -90,7 +90,7 @@ mod tests {
         let needs = |line| {
             crate::parse(&site_with_otlp_lines(&[line]))
                 .unwrap()
-                .first_newer_setting(ClusterVersion::V15)
+                .first_setting_newer_than(ClusterVersion::V15)
                 .is_some()
         };
         assert!(!needs("endpoint http://192.0.2.50:4318"));

@@ -43,7 +43,7 @@ fn check_duplicate_members(authority: &Block, findings: &mut Findings) {
     let mut claims: BTreeMap<(&str, IpNet), &str> = BTreeMap::new();
     for tenant in authority.blocks(&TENANT) {
         for member in tenant.blocks(&TENANT_MEMBER) {
-            for prefix in member.peek_all::<IpNet>(&MEMBER_ADDRESS) {
+            for prefix in member.get_all_if_valid::<IpNet>(&MEMBER_ADDRESS) {
                 let first = *claims.entry((member.key(), prefix)).or_insert(tenant.key());
                 if first != tenant.key() {
                     let reason = format!("{prefix} is a member of tenant {first} already");
@@ -65,7 +65,7 @@ fn check_interface(
     if let Some(tenant) = tenant
         && !tenants.contains(tenant.text.as_str())
     {
-        findings.error_with(|| {
+        findings.error_lazy(|| {
             let known = tenants.iter().copied();
             interface
                 .block

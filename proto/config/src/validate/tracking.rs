@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::address::{check_host, unusable_reason};
+use super::address::{check_host_address, unusable_reason};
 use super::group::named_device;
 use super::view::{Device, Router};
 use crate::candidate::Block;
@@ -16,7 +16,7 @@ use crate::schema::condition::{
 use crate::schema::interface::{PREEMPT, PRIORITY};
 use crate::schema::router::{
     BFD, BFD_ENABLED, INTER_NODE_BFD, TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_HTTP_PATH,
-    TRACK_OTHER_ROUTER, TRACK_TCP_PORT, TRACK_WEIGHT,
+    TRACK_IS_VRRP_PEER, TRACK_TCP_PORT, TRACK_WEIGHT,
 };
 
 /// The maximum number of tracked hosts per group; both nodes probe each one several times a second.
@@ -36,13 +36,13 @@ pub(super) fn check_tracking(
     }
     let mut seen = BTreeSet::new();
     for tracked in group.blocks(&TRACK) {
-        let Some(address) = tracked.peek(&TRACK_ADDRESS) else {
+        let Some(address) = tracked.get_if_valid(&TRACK_ADDRESS) else {
             continue;
         };
         check_probe_method(tracked, findings);
-        check_other_router(router, tracked, findings);
+        check_tracked_vrrp_peer(router, tracked, findings);
         if seen.insert(address) {
-            match tracked.peek(&TRACK_GATEWAY) {
+            match tracked.get_if_valid(&TRACK_GATEWAY) {
                 None => {
                     let asked = (&TRACK_ADDRESS, address);
                     check_neighbour(router, tracked, asked, members, findings);
@@ -73,8 +73,9 @@ fn check_preemption(
     members: &[&Device<'_>],
     findings: &mut Findings,
 ) {
-    let preempts =
-        |device: &&Device<'_>| device.vrrp.and_then(|vrrp| vrrp.peek(&PREEMPT)) == Some(true);
+    let preempts = |device: &&Device<'_>| {
+        device.vrrp.and_then(|vrrp| vrrp.get_if_valid(&PREEMPT)) == Some(true)
+    };
     let first = group
         .block(&TRACK_INTERFACE)
         .or_else(|| group.block(&TRACK_PROCESS));
@@ -107,17 +108,19 @@ fn check_interfaces(router: &Router<'_>, group: &Block, findings: &mut Findings)
 }
 
 /// The entries of `group` that carry a priority penalty, each with its weight leaf.
-pub(super) fn weighted_entries(group: &Block) -> impl Iterator<Item = (&Block, &'static Leaf)> {
+pub(super) fn entries_with_priority_penalty(
+    group: &Block,
+) -> impl Iterator<Item = (&Block, &'static Leaf)> {
     let own = group
         .blocks(&TRACK_INTERFACE)
         .chain(group.blocks(&TRACK_PROCESS));
-    let neighbours = group.blocks(&TRACK).filter(|block| !is_other_router(block));
+    let neighbours = group.blocks(&TRACK).filter(|block| !is_vrrp_peer(block));
     let neighbours = neighbours.map(|block| (block, &TRACK_WEIGHT));
     neighbours.chain(own.map(|block| (block, &WEIGHT)))
 }
 
-fn is_other_router(tracked: &Block) -> bool {
-    tracked.is_true(&TRACK_OTHER_ROUTER)
+fn is_vrrp_peer(tracked: &Block) -> bool {
+    tracked.is_true(&TRACK_IS_VRRP_PEER)
 }
 
 fn check_inter_node_bfd(
@@ -127,7 +130,7 @@ fn check_inter_node_bfd(
     findings: &mut Findings,
 ) {
     let bfd = group.block(&INTER_NODE_BFD);
-    let Some(bfd) = bfd.filter(|bfd| bfd.peek(&BFD_ENABLED) != Some(false)) else {
+    let Some(bfd) = bfd.filter(|bfd| bfd.get_if_valid(&BFD_ENABLED) != Some(false)) else {
         return;
     };
     let has_own_address = |device: &&Device<'_>| {
@@ -146,9 +149,9 @@ fn check_inter_node_bfd(
     }
 }
 
-fn check_other_router(router: &Router<'_>, tracked: &Block, findings: &mut Findings) {
+fn check_tracked_vrrp_peer(router: &Router<'_>, tracked: &Block, findings: &mut Findings) {
     let bfd = tracked.block(&BFD);
-    let (reason, next_step) = if !is_other_router(tracked) {
+    let (reason, next_step) = if !is_vrrp_peer(tracked) {
         return;
     } else if router.nodes.len() > 1 {
         (
@@ -160,7 +163,7 @@ fn check_other_router(router: &Router<'_>, tracked: &Block, findings: &mut Findi
             "the other router must be directly connected",
             "remove gateway-ip",
         )
-    } else if bfd.is_none_or(|bfd| bfd.peek(&BFD_ENABLED) == Some(false)) {
+    } else if bfd.is_none_or(|bfd| bfd.get_if_valid(&BFD_ENABLED) == Some(false)) {
         (
             "only BFD is quicker than advertisements",
             "add bfd, here and on the other router",
@@ -168,7 +171,7 @@ fn check_other_router(router: &Router<'_>, tracked: &Block, findings: &mut Findi
     } else {
         return;
     };
-    findings.error(tracked.leaf_problem(&TRACK_OTHER_ROUTER, reason, next_step));
+    findings.error(tracked.leaf_problem(&TRACK_IS_VRRP_PEER, reason, next_step));
 }
 
 /// Checks that a tracked host has only one probe method, and that its settings are complete.
@@ -252,7 +255,7 @@ fn check_neighbour(
     let subnet = interfaces.find_map(|interface| interface.subnet_of(address));
     let is_link_local = matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local());
     match subnet {
-        Some(subnet) => check_host(tracked, leaf, address, subnet, findings),
+        Some(subnet) => check_host_address(tracked, leaf, address, subnet, findings),
         None if is_link_local => findings.error(tracked.leaf_problem(
             leaf,
             "a link-local address does not say on which interface it is",
@@ -268,17 +271,21 @@ fn check_neighbour(
 
 /// Warns if all tracking weights together are too small to overcome the nodes' priority difference.
 fn check_weights(group: &Block, members: &[&Device<'_>], findings: &mut Findings) {
-    let weight = |(block, leaf): (&Block, _)| block.peek(leaf).map(|weight: u8| u32::from(weight));
+    let weight =
+        |(block, leaf): (&Block, _)| block.get_if_valid(leaf).map(|weight: u8| u32::from(weight));
     // An invalid weight has already been reported.
-    let Some(sum) = weighted_entries(group).map(weight).sum::<Option<u32>>() else {
+    let Some(sum) = entries_with_priority_penalty(group)
+        .map(weight)
+        .sum::<Option<u32>>()
+    else {
         return;
     };
-    let priority = |device: &&Device<'_>| device.vrrp?.peek::<u8>(&PRIORITY);
+    let priority = |device: &&Device<'_>| device.vrrp?.get_if_valid::<u8>(&PRIORITY);
     let priorities = members.iter().filter_map(priority);
     let lowest = priorities.clone().min().unwrap_or_default();
     let highest = priorities.max().unwrap_or_default();
     let difference = u32::from(highest.saturating_sub(lowest));
-    if let Some((first, _)) = weighted_entries(group).next()
+    if let Some((first, _)) = entries_with_priority_penalty(group).next()
         && sum <= difference
     {
         let reason = format!(

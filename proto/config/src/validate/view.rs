@@ -61,7 +61,7 @@ pub(super) struct Interface<'a> {
     pub(super) vlan: Option<u16>,
     pub(super) shared: bool,
     /// Whether the interface's device has `type host`.
-    pub(super) is_host: bool,
+    pub(super) is_host_type: bool,
     pub(super) addresses: Vec<Address<'a>>,
 }
 
@@ -87,7 +87,7 @@ pub(super) fn router_view(block: &Block) -> Router<'_> {
 fn node_view(block: &Block) -> Node<'_> {
     let enabled = block
         .blocks(&DEVICE_INTERFACE)
-        .filter(|it| it.peek(&DEVICE_ENABLED) != Some(false));
+        .filter(|it| it.get_if_valid(&DEVICE_ENABLED) != Some(false));
     let devices: Vec<_> = enabled.map(|it| device_view(it, block.key())).collect();
     let mut index = NodeIndex::default();
     for (outer, device) in devices.iter().enumerate() {
@@ -111,15 +111,15 @@ fn node_view(block: &Block) -> Node<'_> {
 fn device_view<'a>(block: &'a Block, node: &'a str) -> Device<'a> {
     let enabled = |vrrp: &&Block| vrrp.is_true(&VRRP_ENABLED);
     let vrrp = block.block(&VRRP).filter(enabled);
-    let is_host = is_host(block);
+    let is_host_type = is_host(block);
     let interface = |block: &'a Block| Interface {
         block,
         node,
         name: block.key(),
-        giid: block.peek(&GLOBAL_ID),
-        vlan: block.peek(&VLAN),
+        giid: block.get_if_valid(&GLOBAL_ID),
+        vlan: block.get_if_valid(&VLAN),
         shared: vrrp.is_some(),
-        is_host,
+        is_host_type,
         addresses: block.blocks(&ADDRESS).map(address_view).collect(),
     };
     Device {
@@ -133,12 +133,12 @@ fn device_view<'a>(block: &'a Block, node: &'a str) -> Device<'a> {
 
 /// Whether a device-interface has `type host`.
 pub(super) fn is_host(device: &Block) -> bool {
-    device.texts(&DEVICE_TYPE).any(|it| it == "host")
+    device.value_texts(&DEVICE_TYPE).any(|it| it == "host")
 }
 
 fn address_view(block: &Block) -> Address<'_> {
-    let ip: Option<IpAddr> = block.peek(&IP_ADDRESS);
-    let length: Option<u8> = block.peek(&PREFIX_LENGTH);
+    let ip: Option<IpAddr> = block.get_if_valid(&IP_ADDRESS);
+    let length: Option<u8> = block.get_if_valid(&PREFIX_LENGTH);
     Address {
         block,
         ip,
@@ -146,8 +146,8 @@ fn address_view(block: &Block) -> Address<'_> {
             .zip(length)
             .and_then(|(ip, length)| IpNet::new(ip, length).ok())
             .map(|net| net.trunc()),
-        gateway: block.peek(&GATEWAY),
-        utility: block.peek(&UTILITY_IP_ADDRESS),
+        gateway: block.get_if_valid(&GATEWAY),
+        utility: block.get_if_valid(&UTILITY_IP_ADDRESS),
     }
 }
 
@@ -174,7 +174,7 @@ impl<'a> Router<'a> {
         }
         let vrid = device.vrid()?;
         match other.index.vrids.get(&vrid)?.as_slice() {
-            [only] if !self.node(device.node)?.repeats_vrid(vrid) => other.devices.get(*only),
+            [only] if !self.node(device.node)?.has_duplicate_vrid(vrid) => other.devices.get(*only),
             _ => other
                 .device(device.name)
                 .filter(|it| it.vrid() == Some(vrid)),
@@ -188,14 +188,14 @@ impl<'a> Router<'a> {
     }
 
     /// Whether the node `name` copies its settings from the other node with the `mirror` leaf.
-    pub(super) fn is_mirror(&self, name: &str) -> bool {
+    pub(super) fn is_mirror_node(&self, name: &str) -> bool {
         self.node(name).is_some_and(|node| node.block.has(&MIRROR))
     }
 
     /// Which nodes run the routing protocols; `None` if the setting is invalid.
     pub(super) fn routing_placement(&self) -> Option<RoutingPlacement> {
-        let ha = self.block.within(&HA).within(&HA_ROUTING);
-        ha.peek(&ROUTING_PLACEMENT)
+        let ha = self.block.child_or_self(&HA).child_or_self(&HA_ROUTING);
+        ha.get_if_valid(&ROUTING_PLACEMENT)
     }
 
     pub(super) fn has_own_address(&self, ip: IpAddr) -> bool {
@@ -215,7 +215,7 @@ impl<'a> Router<'a> {
 impl<'a> Node<'a> {
     /// The Linux devices that only disabled device-interfaces name, sorted. A disabled host interface has none.
     pub(super) fn disabled_devices(&self) -> Vec<String> {
-        let name = |block: &Block| block.peek::<String>(&INTERFACE_NAME);
+        let name = |block: &Block| block.get_if_valid::<String>(&INTERFACE_NAME);
         let ports = self.block.blocks(&DEVICE_INTERFACE);
         let mut names: BTreeSet<_> = ports.filter(|it| !is_host(it)).filter_map(name).collect();
         for enabled in self.devices.iter().filter_map(|it| name(it.block)) {
@@ -238,7 +238,7 @@ impl<'a> Node<'a> {
     }
 
     /// Whether several devices of this node use `vrid`.
-    pub(super) fn repeats_vrid(&self, vrid: u8) -> bool {
+    pub(super) fn has_duplicate_vrid(&self, vrid: u8) -> bool {
         self.index.vrids.get(&vrid).is_some_and(|it| it.len() > 1)
     }
 }
@@ -247,7 +247,7 @@ impl<'a> Device<'a> {
     /// The network-interface that carries the device's VRRP advertisements, chosen as in
     /// [`DeviceInterface::advertising_interface`](crate::valid::DeviceInterface::advertising_interface).
     pub(super) fn advertising_interface(&self) -> Option<&Interface<'a>> {
-        let named: Option<u16> = self.vrrp?.peek(&VRRP_VLAN);
+        let named: Option<u16> = self.vrrp?.get_if_valid(&VRRP_VLAN);
         let lowest = |can_send: fn(&Address<'_>) -> bool| {
             let interfaces = self.interfaces.iter();
             let allowed = interfaces.filter(|it| named.is_none() || named == it.vlan);
@@ -263,15 +263,15 @@ impl<'a> Device<'a> {
     }
 
     pub(super) fn vrid(&self) -> Option<u8> {
-        self.vrrp?.peek(&VRID)
+        self.vrrp?.get_if_valid(&VRID)
     }
 }
 
 impl Interface<'_> {
     /// Whether this interface and `other` can be counterparts on the two nodes: both are shared, or both are host
     /// interfaces.
-    pub(super) const fn can_pair_with(&self, other: &Interface<'_>) -> bool {
-        self.shared && other.shared || self.is_host && other.is_host
+    pub(super) const fn can_be_peer_of(&self, other: &Interface<'_>) -> bool {
+        self.shared && other.shared || self.is_host_type && other.is_host_type
     }
 
     /// Whether the interface has a static IPv4 address if `v4` is set, or else a static IPv6 address.
@@ -304,7 +304,7 @@ impl Interface<'_> {
         let missing = || self.block.missing_leaf_problem(&GLOBAL_ID);
         Ok(NodeInterface {
             node: self.node.into(),
-            interface: self.block.peek(&NAME).ok_or_else(missing)?,
+            interface: self.block.get_if_valid(&NAME).ok_or_else(missing)?,
             giid: types::Giid(self.giid.ok_or_else(missing)?),
         })
     }
@@ -342,6 +342,6 @@ impl<'a> Router<'a> {
     /// The counterpart of a shared network-interface on the other node.
     pub(super) fn peer_interface(&self, interface: &Interface<'_>) -> Option<&Interface<'a>> {
         let other = self.other_node(interface.node)?.interface(interface.name)?;
-        (interface.can_pair_with(other) && other.giid == interface.giid).then_some(other)
+        (interface.can_be_peer_of(other) && other.giid == interface.giid).then_some(other)
     }
 }

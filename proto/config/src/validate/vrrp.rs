@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::address::check_host;
+use super::address::check_host_address;
 use super::view::{Device, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
@@ -18,7 +18,7 @@ const MAX_UNICAST_PEERS: usize = 8;
 pub(super) fn check_vrrp(router: &Router<'_>, findings: &mut Findings) {
     for device in router.devices() {
         let Some(vrrp) = device.vrrp else { continue };
-        if vrrp.peek(&PRIORITY) == Some(Vrrp::OWNER_PRIORITY) {
+        if vrrp.get_if_valid(&PRIORITY) == Some(Vrrp::OWNER_PRIORITY) {
             check_address_owner(router, vrrp, findings);
         }
         check_vlan(device, vrrp, findings);
@@ -31,14 +31,14 @@ pub(super) fn check_vrrp(router: &Router<'_>, findings: &mut Findings) {
             findings.error(peer.block_problem(reason, next_step));
         }
         if let Some(half) = router.peer_device(device) {
-            check_other_node_is_peer(vrrp, half, findings);
-            check_halves_agree(router, device, half, findings);
+            check_unicast_peers_include_other_node(vrrp, half, findings);
+            check_vrrp_matches_peer_node(router, device, half, findings);
         }
     }
 }
 
 fn check_vlan(device: &Device<'_>, vrrp: &Block, findings: &mut Findings) {
-    let Some(vlan) = vrrp.peek::<u16>(&VRRP_VLAN) else {
+    let Some(vlan) = vrrp.get_if_valid::<u16>(&VRRP_VLAN) else {
         return;
     };
     match device.interfaces.iter().find(|it| it.vlan == Some(vlan)) {
@@ -60,13 +60,16 @@ fn check_vlan(device: &Device<'_>, vrrp: &Block, findings: &mut Findings) {
 }
 
 /// Checks that both nodes advertise in the same VLAN, and that a mirror node has unicast peers if the other node does.
-fn check_halves_agree(
+fn check_vrrp_matches_peer_node(
     router: &Router<'_>,
     device: &Device<'_>,
     half: &Device<'_>,
     findings: &mut Findings,
 ) {
-    let (vrrp, other) = (device.block.within(&VRRP), half.block.within(&VRRP));
+    let (vrrp, other) = (
+        device.block.child_or_self(&VRRP),
+        half.block.child_or_self(&VRRP),
+    );
     if let Some(ours) = device.advertising_interface()
         && let Some(theirs) = half.advertising_interface()
         && ours.name > theirs.name
@@ -81,7 +84,7 @@ fn check_halves_agree(
         let next_step = "set vrrp vlan";
         findings.error(vrrp.block_problem(reason, next_step));
     }
-    let is_mirror = router.is_mirror(device.node);
+    let is_mirror = router.is_mirror_node(device.node);
     if is_mirror && other.block(&UNICAST_PEER).is_some() && vrrp.block(&UNICAST_PEER).is_none() {
         findings.error(vrrp.block_problem(
             "mirror does not copy unicast peers",
@@ -102,11 +105,15 @@ fn check_address_owner(router: &Router<'_>, vrrp: &Block, findings: &mut Finding
             "an owner takes the role as soon as it runs, before it has the other node's sessions";
         let next_step = "type 254 or less, and give the group a revert policy";
         findings.error(vrrp.leaf_problem(&PRIORITY, reason, next_step));
-    } else if groups.any(|group| super::tracking::weighted_entries(group).next().is_some()) {
+    } else if groups.any(|group| {
+        super::tracking::entries_with_priority_penalty(group)
+            .next()
+            .is_some()
+    }) {
         let reason = "nothing that is tracked may lower an owner's priority";
         let next_step = "type 254 or less with preempt true, or track nothing";
         findings.error(vrrp.leaf_problem(&PRIORITY, reason, next_step));
-    } else if vrrp.peek(&ACCEPT_MODE) == Some(false) {
+    } else if vrrp.get_if_valid(&ACCEPT_MODE) == Some(false) {
         let reason = "an owner always answers for its addresses";
         let next_step = "remove it, or type a priority of 254 or less";
         findings.error(vrrp.leaf_problem(&ACCEPT_MODE, reason, next_step));
@@ -115,7 +122,7 @@ fn check_address_owner(router: &Router<'_>, vrrp: &Block, findings: &mut Finding
 
 fn check_unicast_peer(device: &Device<'_>, peer: &Block, findings: &mut Findings) {
     let (Some(address), Some(interface)) = (
-        peer.peek(&PEER_ADDRESS),
+        peer.get_if_valid(&PEER_ADDRESS),
         device.advertising_interface().or(device.interfaces.first()),
     ) else {
         return;
@@ -138,16 +145,20 @@ fn check_unicast_peer(device: &Device<'_>, peer: &Block, findings: &mut Findings
             "this node has no address of its own there, to which the peer could send",
             "give the shared address of that subnet a utility-ip-address",
         ),
-        Some(subnet) => return check_host(peer, &PEER_ADDRESS, address, subnet, findings),
+        Some(subnet) => return check_host_address(peer, &PEER_ADDRESS, address, subnet, findings),
     };
     findings.error(peer.leaf_problem(&PEER_ADDRESS, reason, next_step));
 }
 
 /// Checks that the other node is a unicast peer in each address family that has any, since multicast is then not used.
-fn check_other_node_is_peer(vrrp: &Block, half: &Device<'_>, findings: &mut Findings) {
+fn check_unicast_peers_include_other_node(
+    vrrp: &Block,
+    half: &Device<'_>,
+    findings: &mut Findings,
+) {
     let peers = vrrp
         .blocks(&UNICAST_PEER)
-        .filter_map(|peer| peer.peek(&PEER_ADDRESS));
+        .filter_map(|peer| peer.get_if_valid(&PEER_ADDRESS));
     let (v4, v6): (Vec<IpAddr>, Vec<IpAddr>) = peers.partition(IpAddr::is_ipv4);
     for (family, peers) in [("IPv4", v4), ("IPv6", v6)] {
         let addresses = half.interfaces.iter().flat_map(|it| &it.addresses);

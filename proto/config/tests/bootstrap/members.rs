@@ -1,6 +1,6 @@
 //! Tests of members, HA links and authentication in `node.toml`.
 
-use config::bootstrap::PortChoice;
+use config::bootstrap::SocketKindChoice;
 use config::parse;
 
 use crate::bootstrap::sample::{
@@ -132,7 +132,7 @@ fn exactly_one_of_tls_and_insecure_lab_must_be_configured() {
 fn witness_rejects_ha_link_configuration_and_port_keys() {
     let bootstrap = read_valid(&witness_node_toml());
     assert!(bootstrap.is_witness());
-    assert_eq!(bootstrap.port, PortChoice::Raw);
+    assert_eq!(bootstrap.socket_kind, SocketKindChoice::Raw);
     assert_problems(
         &sample_with("node = \"a\"", "node = \"w\""),
         &[

@@ -1,6 +1,6 @@
 //! Tests of the `without-quorum` policy.
 
-use config::bootstrap::WithoutQuorum;
+use config::bootstrap::WithoutQuorumPolicy;
 
 use crate::bootstrap::sample::{
     SAMPLE_NODE_TOML, assert_problems, pair_node_toml, read_valid, witness_node_toml,
@@ -10,23 +10,23 @@ use crate::bootstrap::sample::{
 fn without_quorum_defaults_to_freeze_and_can_be_set_with_or_without_a_witness() {
     assert_eq!(
         read_valid(SAMPLE_NODE_TOML).without_quorum,
-        WithoutQuorum::Freeze
+        WithoutQuorumPolicy::Freeze
     );
     assert_eq!(
         read_valid(&pair_node_toml("")).without_quorum,
-        WithoutQuorum::Freeze
+        WithoutQuorumPolicy::Freeze
     );
     let freeze = "[ha]\nwithout-quorum = \"freeze\"";
     assert_eq!(
         read_valid(&pair_node_toml(freeze)).without_quorum,
-        WithoutQuorum::Freeze
+        WithoutQuorumPolicy::Freeze
     );
     let survive =
         "[ha]\nwithout-quorum = \"survive\"\nanchors = [\"192.0.2.254\", \"2001:db8::1\"]";
     let tie_breakers: Vec<_> = ["192.0.2.254", "2001:db8::1"]
         .map(|address| address.parse().unwrap())
         .into();
-    let survives = |seconds| WithoutQuorum::ForceQuorum {
+    let survives = |seconds| WithoutQuorumPolicy::ForceQuorum {
         hold_time: std::time::Duration::from_secs(seconds),
         tie_breakers: tie_breakers.clone(),
     };

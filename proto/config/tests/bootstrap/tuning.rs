@@ -26,8 +26,8 @@ fn rtt_ms_is_range_checked() {
 fn replication_queue_size_is_range_checked() {
     let queue =
         |value: &str| sample_with("port =", &format!("replication-queue = {value}\nport ="));
-    assert_eq!(read_valid(SAMPLE_NODE_TOML).replication_queue, None);
-    assert_eq!(read_valid(&queue("100")).replication_queue, Some(100));
+    assert_eq!(read_valid(SAMPLE_NODE_TOML).replication_queue_len, None);
+    assert_eq!(read_valid(&queue("100")).replication_queue_len, Some(100));
     for (value, reason) in [
         ("99", "outside 100–10000000"),
         ("10000001", "outside 100–10000000"),

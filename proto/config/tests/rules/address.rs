@@ -1,10 +1,10 @@
 //! Addresses and subnets.
 
-use super::support::Site;
+use super::support::TestConfig;
 
 /// The baseline site plus an unshared port `spare` on node a, with one address.
-fn site_with_spare_port(address: &str, length: &str) -> Site {
-    Site::baseline()
+fn site_with_spare_port(address: &str, length: &str) -> TestConfig {
+    TestConfig::baseline()
         .with("A device-interface spare interface-name spare0")
         .with("A device-interface spare network-interface spare global-id 3")
         .with(&format!(
@@ -18,7 +18,7 @@ fn spare_interface_path(rest: &str) -> String {
 
 #[test]
 fn interface_without_an_address_is_rejected() {
-    Site::baseline()
+    TestConfig::baseline()
         .with("A device-interface spare interface-name spare0")
         .with("A device-interface spare network-interface spare global-id 3")
         .assert_errors(&[(
@@ -82,12 +82,12 @@ fn gateway_must_be_another_host_in_the_subnet() {
 }
 
 #[test]
-fn utility_address_requires_a_shared_interface_and_must_be_in_its_subnet() {
+fn per_node_utility_address_requires_vrrp_and_must_be_in_the_interface_subnet() {
     site_with_spare_port("198.51.100.1", "24")
         .with("A device-interface spare network-interface spare address 198.51.100.1 utility-ip-address 198.51.100.2")
         .assert_errors(&[(&spare_interface_path("address 198.51.100.1 utility-ip-address"), "the interface is not shared")]);
     let lan = "device-interface lan network-interface lan address 192.0.2.1 utility-ip-address";
-    Site::baseline()
+    TestConfig::baseline()
         .replacing(&format!("A {lan}"), &format!("A {lan} 198.51.100.2"))
         .assert_errors(&[(&format!(" node a {lan}"), "it is not in 192.0.2.0/24")]);
 }
@@ -95,7 +95,7 @@ fn utility_address_requires_a_shared_interface_and_must_be_in_its_subnet() {
 #[test]
 fn ipv4_utility_address_on_only_one_node_is_rejected() {
     let lan = "device-interface lan network-interface lan address";
-    Site::baseline()
+    TestConfig::baseline()
         .without(&format!("B {lan} 192.0.2.1 utility-ip-address"))
         .assert_errors(&[(
             &format!(" node b {lan} 192.0.2.1 utility-ip-address"),
@@ -104,7 +104,7 @@ fn ipv4_utility_address_on_only_one_node_is_rejected() {
     // IPv6 advertises from link-local addresses, and a second IPv4 address shares its subnet's utility address.
     ["A", "B"]
         .iter()
-        .fold(Site::baseline(), |site, node| {
+        .fold(TestConfig::baseline(), |site, node| {
             site.with(&format!("{node} {lan} 2001:db8:1::1 prefix-length 64"))
                 .with(&format!("{node} {lan} 192.0.2.9 prefix-length 24"))
         })
@@ -130,10 +130,10 @@ fn duplicate_address_is_rejected_unless_shared_by_vrrp() {
         "network-interface spare of node a has it as ip-address",
     )]);
     let lan = "device-interface lan network-interface lan address 192.0.2.1 utility-ip-address";
-    Site::baseline()
+    TestConfig::baseline()
         .replacing(&format!("B {lan}"), &format!("B {lan} 192.0.2.2"))
         .assert_errors(&[(&format!(" node b {lan}"), "has it as utility-ip-address")]);
-    Site::baseline()
+    TestConfig::baseline()
         .replacing(&format!("A {lan}"), &format!("A {lan} 192.0.2.1"))
         .assert_errors(&[(&format!(" node a {lan}"), "has it as ip-address")]);
 }

@@ -1,22 +1,22 @@
 //! Tenants, services, session-types.
 
-use super::support::Site;
+use super::support::TestConfig;
 
 #[test]
 fn undefined_tenant_or_service_policy_is_rejected() {
-    Site::baseline()
+    TestConfig::baseline()
         .with("authority service internet access-policy lam permission deny")
         .assert_errors(&[(
             "authority service internet access-policy lam source",
             "there is no tenant",
         )]);
-    Site::baseline()
+    TestConfig::baseline()
         .with("authority service internet access-policy guest@192.0.2.0/24 permission deny")
         .assert_errors(&[(
             "authority service internet access-policy guest@192.0.2.0/24 source",
             "there is no tenant",
         )]);
-    Site::baseline()
+    TestConfig::baseline()
         .with("authority service internet service-policy strict")
         .assert_errors(&[(
             "authority service internet service-policy",
@@ -27,7 +27,7 @@ fn undefined_tenant_or_service_policy_is_rejected() {
 #[test]
 fn misspelt_tenant_reference_suggests_the_closest_name() {
     let site =
-        Site::baseline().with("authority service internet access-policy lam permission deny");
+        TestConfig::baseline().with("authority service internet access-policy lam permission deny");
     let found = site.validate().unwrap_err();
     assert_eq!(found[0].next_step, "did you mean lan?");
 }
@@ -35,12 +35,12 @@ fn misspelt_tenant_reference_suggests_the_closest_name() {
 #[test]
 fn service_inherits_transport_state_enforcement_from_its_policy() {
     use config::valid::TransportStateEnforcement::{Block, Reset};
-    let enforcement = |site: Site| {
+    let enforcement = |site: TestConfig| {
         let valid = site.assert_valid();
         valid.authority().services[0].transport_state_enforcement
     };
-    assert_eq!(enforcement(Site::baseline()), Reset);
-    let strict = Site::baseline()
+    assert_eq!(enforcement(TestConfig::baseline()), Reset);
+    let strict = TestConfig::baseline()
         .with("authority service internet service-policy strict")
         .with("authority service-policy strict transport-state-enforcement block");
     assert_eq!(enforcement(strict), Block);
@@ -48,7 +48,7 @@ fn service_inherits_transport_state_enforcement_from_its_policy() {
 
 #[test]
 fn duplicate_access_policy_source_is_rejected() {
-    Site::baseline()
+    TestConfig::baseline()
         .with("authority service internet access-policy 2001:db8::/32 permission allow")
         .with("authority service internet access-policy 2001:0db8::/32 permission deny")
         .assert_errors(&[(
@@ -60,7 +60,7 @@ fn duplicate_access_policy_source_is_rejected() {
 #[test]
 fn private_service_without_an_allowed_source_causes_a_warning() {
     let nobody = "it is private and no access-policy allows any source";
-    let site = || Site::baseline().without("authority service internet access-policy");
+    let site = || TestConfig::baseline().without("authority service internet access-policy");
     site().assert_warnings(&[("authority service internet", nobody)]);
     site()
         .with("authority service internet scope public")
@@ -69,7 +69,7 @@ fn private_service_without_an_allowed_source_causes_a_warning() {
 
 #[test]
 fn a_deny_rule_needs_no_route_and_causes_no_warning() {
-    let valid = Site::baseline()
+    let valid = TestConfig::baseline()
         .with("authority service blocked address 198.51.100.0/24")
         .with("authority service blocked access-policy lan permission deny")
         .assert_valid();
@@ -79,7 +79,7 @@ fn a_deny_rule_needs_no_route_and_causes_no_warning() {
 #[test]
 fn services_on_one_prefix_need_different_transports() {
     let with_web_service = || {
-        Site::baseline()
+        TestConfig::baseline()
             .with("authority service web address 0.0.0.0/0")
             .with("authority service web access-policy lan permission allow")
             .with("R service-route web service-name web")
@@ -101,7 +101,7 @@ fn services_on_one_prefix_need_different_transports() {
 
 #[test]
 fn disabled_service_and_its_routes_are_omitted() {
-    let valid = Site::baseline()
+    let valid = TestConfig::baseline()
         .with("authority service internet enabled false")
         .assert_valid();
     assert!(valid.authority().services.is_empty());
@@ -110,13 +110,13 @@ fn disabled_service_and_its_routes_are_omitted() {
 
 #[test]
 fn descending_or_icmp_port_range_is_rejected() {
-    Site::baseline()
+    TestConfig::baseline()
         .with("authority service internet transport tcp port-range 443 end-port 80")
         .assert_errors(&[(
             "authority service internet transport tcp port-range 443 end-port",
             "ends before it starts",
         )]);
-    Site::baseline()
+    TestConfig::baseline()
         .with("authority service internet transport icmp port-range 8 start-port 8")
         .assert_errors(&[(
             "authority service internet transport icmp port-range 8",
@@ -126,10 +126,10 @@ fn descending_or_icmp_port_range_is_rejected() {
 
 #[test]
 fn empty_or_duplicate_session_type_is_rejected() {
-    Site::baseline()
+    TestConfig::baseline()
         .with("authority session-type dns timeout 5000")
         .assert_errors(&[("authority session-type dns", "it has no transport")]);
-    Site::baseline()
+    TestConfig::baseline()
         .with("authority session-type dns transport udp port-range 53 start-port 53")
         .with("authority session-type names transport udp port-range 53 end-port 53")
         .assert_errors(&[(
@@ -140,7 +140,7 @@ fn empty_or_duplicate_session_type_is_rejected() {
 
 #[test]
 fn session_types_have_the_defaults_of_the_schema() {
-    let valid = Site::baseline()
+    let valid = TestConfig::baseline()
         .with("authority session-type dns timeout 5000")
         .with("authority session-type dns transport udp port-range 53 start-port 53")
         .assert_valid();
@@ -161,12 +161,12 @@ fn session_types_have_the_defaults_of_the_schema() {
 #[test]
 fn tenant_member_needs_an_existing_neighborhood_and_a_unique_prefix() {
     let staff =
-        || Site::baseline().with("authority tenant staff member office address 192.0.2.0/25");
+        || TestConfig::baseline().with("authority tenant staff member office address 192.0.2.0/25");
     staff().assert_errors(&[(
         "authority tenant staff member office neighborhood",
         "no network-interface is in this neighborhood",
     )]);
-    let halves = |site: Site| {
+    let halves = |site: TestConfig| {
         ["A", "B"].iter().fold(site, |site, node| {
             let interface = format!("{node} device-interface lan network-interface lan");
             site.with(&format!("{interface} neighborhood office name office"))
@@ -204,7 +204,7 @@ fn tenant_member_needs_an_existing_neighborhood_and_a_unique_prefix() {
 #[test]
 fn neighborhood_without_tenant_members_causes_a_warning() {
     let unused = "no tenant has a member in this neighborhood";
-    Site::baseline()
+    TestConfig::baseline()
         .replacing(
             "A device-interface lan network-interface lan tenant",
             "A device-interface lan network-interface lan neighborhood office name office",
@@ -227,7 +227,7 @@ fn neighborhood_without_tenant_members_causes_a_warning() {
 
 #[test]
 fn interface_with_an_undefined_tenant_is_rejected() {
-    Site::baseline()
+    TestConfig::baseline()
         .without("authority tenant lan")
         .with("authority tenant lab name lab")
         .assert_errors(&[
@@ -248,7 +248,7 @@ fn interface_with_an_undefined_tenant_is_rejected() {
 
 #[test]
 fn unused_service_policy_causes_a_warning() {
-    Site::baseline()
+    TestConfig::baseline()
         .with("authority service-policy strict transport-state-enforcement block")
         .assert_warnings(&[("authority service-policy strict", "no service names it")]);
 }

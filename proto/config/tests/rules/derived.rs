@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use super::support::Site;
+use super::support::TestConfig;
 
 const EXAMPLE_PAIR_CONF: &str = include_str!("../../examples/pair.conf");
 const ROUTER_PATH: &str = "config authority router pair";
 
-fn mirrored_site() -> Site {
-    Site::baseline().without("B ").with("B mirror a")
+fn mirrored_site() -> TestConfig {
+    TestConfig::baseline().without("B ").with("B mirror a")
 .with("B device-interface wan network-interface wan address 203.0.113.1 utility-ip-address 203.0.113.3")
 .with("B device-interface lan network-interface lan address 192.0.2.1 utility-ip-address 192.0.2.3")
 }
@@ -45,9 +45,9 @@ fn global_ids_by_name(text: &str) -> BTreeMap<String, u16> {
 
 #[test]
 fn mirror_and_default_group_validate_like_the_explicit_configuration() {
-    let long = Site::baseline().assert_valid();
+    let long = TestConfig::baseline().assert_valid();
     assert_eq!(mirrored_site().assert_needs_v16("mirror"), long);
-    let ungrouped = Site::baseline().without("R redundancy-group");
+    let ungrouped = TestConfig::baseline().without("R redundancy-group");
     assert_eq!(ungrouped.assert_needs_v16("derived redundancy-group"), long);
     assert_eq!(
         ungrouped
@@ -65,11 +65,11 @@ fn mirror_and_default_group_validate_like_the_explicit_configuration() {
 #[test]
 fn derived_global_ids_and_next_hops_need_cluster_version_16() {
     let id = "device-interface lan network-interface lan global-id";
-    Site::baseline()
+    TestConfig::baseline()
         .without(&format!("A {id}"))
         .without(&format!("B {id}"))
         .assert_needs_v16("derived global-id");
-    Site::baseline()
+    TestConfig::baseline()
         .replacing(
             "R service-route internet use",
             "R service-route internet next-hop b wan gateway-ip 203.0.113.9",
@@ -101,7 +101,7 @@ fn mirror_node_keeps_its_own_per_node_settings() {
 #[test]
 fn mirror_of_itself_or_of_an_unknown_node_is_rejected() {
     for (name, reason) in [("b", "a mirror itself"), ("c", "no node of this name")] {
-        Site::baseline()
+        TestConfig::baseline()
             .with(&format!("B mirror {name}"))
             .assert_errors(&[(" node b mirror", reason)]);
     }

@@ -1,13 +1,13 @@
 //! Ports: names, numbers, MAC addresses.
 
-use super::support::Site;
+use super::support::TestConfig;
 
 const SPARE_ADDRESS_LINE: &str =
     "device-interface spare network-interface spare address 198.51.100.1 prefix-length 24";
 
 /// The baseline site plus an unshared port `spare` on node a, with the extra setting `line`.
-fn site_with_spare_port(line: &str) -> Site {
-    Site::baseline()
+fn site_with_spare_port(line: &str) -> TestConfig {
+    TestConfig::baseline()
         .with(&format!("A {SPARE_ADDRESS_LINE}"))
         .with("A device-interface spare network-interface spare global-id 3")
         .with(&format!("A device-interface spare {line}"))
@@ -31,7 +31,7 @@ fn two_ports_on_one_linux_device_are_rejected() {
 
 #[test]
 fn vrrp_needs_a_vrid() {
-    Site::baseline()
+    TestConfig::baseline()
         .without("A device-interface lan vrrp vrid")
         .without("B device-interface lan vrrp vrid")
         .validate()
@@ -57,7 +57,7 @@ fn second_untagged_interface_on_a_port_is_rejected() {
 
 #[test]
 fn port_without_a_network_interface_causes_a_warning() {
-    Site::baseline()
+    TestConfig::baseline()
         .with("A device-interface spare interface-name spare0")
         .assert_warnings(&[(" node a device-interface spare", "it carries nothing")]);
 }
@@ -77,7 +77,7 @@ fn disabled_port_is_omitted_from_the_validated_configuration() {
 
 #[test]
 fn vrrp_without_an_address_is_rejected() {
-    Site::baseline()
+    TestConfig::baseline()
         .without("A device-interface wan network-interface")
         .without("B device-interface wan network-interface")
         .assert_errors(&[
@@ -94,27 +94,27 @@ fn virtual_mac_requires_vrrp_and_must_be_unique() {
             " node a device-interface spare shared-phys-address",
             "nothing decides which node has the virtual MAC",
         )]);
-    let both = |site: Site, device: &str| {
+    let both = |site: TestConfig, device: &str| {
         ["A", "B"].iter().fold(site, |site, node| {
             let port = format!("{node} device-interface {device}");
             site.with(&format!("{port} shared-phys-address 02:00:00:00:00:01"))
         })
     };
-    let lan = || both(Site::baseline(), "lan");
+    let lan = || both(TestConfig::baseline(), "lan");
     let valid = lan().assert_valid();
     let device = &valid.router("pair").unwrap().nodes[1].device_interfaces[0];
     assert_eq!(
         device.virtual_mac_v6().unwrap().to_string(),
         "02:00:00:00:00:01"
     );
-    let physical = |site: Site| {
+    let physical = |site: TestConfig| {
         ["A", "B"].iter().fold(site, |site, node| {
             site.with(&format!(
                 "{node} device-interface lan vrrp use-physical-address true"
             ))
         })
     };
-    let valid = physical(Site::baseline()).assert_valid();
+    let valid = physical(TestConfig::baseline()).assert_valid();
     let device = &valid.router("pair").unwrap().nodes[1].device_interfaces[0];
     assert_eq!(
         (device.virtual_mac_v4(), device.virtual_mac_v6()),
@@ -140,7 +140,7 @@ fn virtual_mac_requires_vrrp_and_must_be_unique() {
 
 #[test]
 fn duplicate_global_interface_id_is_rejected() {
-    Site::baseline()
+    TestConfig::baseline()
         .with(&format!("A {SPARE_ADDRESS_LINE}"))
         .with("A device-interface spare interface-name spare0")
         .with("A device-interface spare network-interface spare global-id 1")
@@ -152,7 +152,7 @@ fn duplicate_global_interface_id_is_rejected() {
 
 #[test]
 fn network_interface_names_must_be_unique_per_node() {
-    Site::baseline()
+    TestConfig::baseline()
         .with("A device-interface spare interface-name spare0")
         .with("A device-interface spare network-interface lan global-id 3")
         .with(

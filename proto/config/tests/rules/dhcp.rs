@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use config::valid::{Delivery, LeasedAddress};
+use config::valid::{ForwardingMethod, LeasedAddress};
 use types::Giid;
 
-use super::support::Site;
+use super::support::TestConfig;
 
 /// The baseline site with a DHCP pool and `lines` on the LAN interface of both nodes. `S` in a line abbreviates the
 /// DHCP server's path.
-fn dhcp_site(lines: &str) -> Site {
-    let mut site = Site::baseline();
+fn dhcp_site(lines: &str) -> TestConfig {
+    let mut site = TestConfig::baseline();
     for line in lines
         .split("; ")
         .chain(["S address-pool 192.0.2.100 end-address 192.0.2.199"])
@@ -84,7 +84,7 @@ fn conflicting_dhcp_settings_are_rejected_with_their_position() {
             "{lines}: {problems:?}"
         );
     }
-    Site::baseline()
+    TestConfig::baseline()
         .with("R dns server 192.0.2.1")
         .assert_errors(&[(" dns server", "another host")]);
 }
@@ -105,7 +105,7 @@ fn static_assignment_inherits_options_from_pool_and_server() {
 
 #[test]
 fn lease_supplies_address_routes_and_resolvers_unless_subnets_overlap() {
-    let mut site = Site::baseline().replacing(
+    let mut site = TestConfig::baseline().replacing(
         "R service-route internet use-learned-routes",
         "R service-route internet next-hop a wan interface wan",
     );
@@ -129,6 +129,6 @@ fn lease_supplies_address_routes_and_resolvers_unless_subnets_overlap() {
     assert_eq!(router.resolvers, [gateway]);
     assert_eq!(router.static_routes[0].prefix.to_string(), "0.0.0.0/0");
     assert!(
-        matches!(&router.service_routes[0].delivery, Delivery::NextHops(hops) if hops.iter().all(|it| it.gateway_v4 == Some(gateway)))
+        matches!(&router.service_routes[0].delivery, ForwardingMethod::NextHops(hops) if hops.iter().all(|it| it.gateway_v4 == Some(gateway)))
     );
 }

@@ -3,11 +3,11 @@
 use config::valid::RuleAction;
 use types::ClusterVersion;
 
-use super::support::Site;
+use super::support::TestConfig;
 
-fn site_with(lines: &[&str]) -> Site {
-    let add = |site: Site, line: &&str| site.with(&format!("authority {line}"));
-    lines.iter().fold(Site::baseline(), add)
+fn site_with(lines: &[&str]) -> TestConfig {
+    let add = |site: TestConfig, line: &&str| site.with(&format!("authority {line}"));
+    lines.iter().fold(TestConfig::baseline(), add)
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn firewall_rules_are_sorted_by_number() {
     assert_eq!(config::parse(&text).unwrap(), site.candidate());
     let (_, version) = site
         .candidate()
-        .first_newer_setting(ClusterVersion::V16)
+        .first_setting_newer_than(ClusterVersion::V16)
         .unwrap();
     assert_eq!(version, ClusterVersion::V17);
 }
@@ -95,7 +95,8 @@ fn address_and_port_sets_may_nest_but_not_in_a_cycle() {
 #[test]
 fn contradictory_firewall_rule_settings_are_rejected() {
     let rule = |lines: &[&str]| {
-        let add = |site: Site, line: &&str| site.with(&format!("authority firewall rule 1 {line}"));
+        let add =
+            |site: TestConfig, line: &&str| site.with(&format!("authority firewall rule 1 {line}"));
         lines
             .iter()
             .fold(site_with(&["firewall rule 1 action drop"]), add)

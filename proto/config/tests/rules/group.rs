@@ -1,11 +1,11 @@
 //! Validation of redundancy groups.
 
-use super::support::Site;
-use config::valid::Condition;
+use super::support::TestConfig;
+use config::valid::TrackedCondition;
 
 #[test]
 fn group_must_contain_a_shared_interface_on_both_nodes() {
-    Site::baseline()
+    TestConfig::baseline()
         .without("R redundancy-group pair member b wan")
         .assert_errors(&[
             (
@@ -22,7 +22,7 @@ fn group_must_contain_a_shared_interface_on_both_nodes() {
 #[test]
 fn shared_interface_outside_any_redundancy_group_is_rejected() {
     let apart = "this shared interface is in no redundancy-group";
-    Site::baseline()
+    TestConfig::baseline()
         .without("R redundancy-group pair member a wan")
         .without("R redundancy-group pair member b wan")
         .assert_errors(&[
@@ -33,20 +33,20 @@ fn shared_interface_outside_any_redundancy_group_is_rejected() {
 
 #[test]
 fn group_members_must_exist_and_have_vrrp_enabled() {
-    Site::baseline()
+    TestConfig::baseline()
         .with("R redundancy-group pair member c lan node c")
         .assert_errors(&[(
             " redundancy-group pair member c lan node",
             "there is no node of this name",
         )]);
-    Site::baseline()
+    TestConfig::baseline()
         .with("R redundancy-group pair member a dmz node a")
         .assert_errors(&[(
             " redundancy-group pair member a dmz device-id",
             "there is no device-interface that is enabled of this name",
         )]);
     let fixed = "vrrp is not enabled on wan, so it cannot move";
-    Site::baseline()
+    TestConfig::baseline()
         .without("A device-interface wan vrrp")
         .without("B device-interface wan vrrp")
         .without("A device-interface wan network-interface wan address 203.0.113.1 utility")
@@ -61,14 +61,14 @@ fn group_members_must_exist_and_have_vrrp_enabled() {
 
 #[test]
 fn redundancy_group_without_members_is_rejected() {
-    Site::baseline()
+    TestConfig::baseline()
         .with("R redundancy-group empty name empty")
         .assert_errors(&[(" redundancy-group empty", "it has no member")]);
 }
 
 /// The test site with the WAN interfaces in a second redundancy-group.
-fn two_group_site() -> Site {
-    Site::baseline()
+fn two_group_site() -> TestConfig {
+    TestConfig::baseline()
         .without("R redundancy-group pair member a wan")
         .without("R redundancy-group pair member b wan")
         .with("R redundancy-group west member a wan node a")
@@ -102,17 +102,17 @@ fn with_several_groups_each_interface_must_be_in_exactly_one() {
 
 #[test]
 fn group_members_on_one_node_need_the_same_vrrp_settings() {
-    Site::baseline()
+    TestConfig::baseline()
         .with("A device-interface lan vrrp priority 110")
         .assert_errors(&[(
             " node a device-interface wan vrrp priority",
             "lan of the same group and node has a different value",
         )]);
-    Site::baseline()
+    TestConfig::baseline()
         .with("A device-interface lan vrrp priority 110")
         .with("A device-interface wan vrrp priority 110")
         .assert_valid();
-    Site::baseline()
+    TestConfig::baseline()
         .with("A device-interface lan vrrp advertisement-interval 20")
         .with("B device-interface lan vrrp advertisement-interval 20")
         .assert_warnings(&[
@@ -129,11 +129,11 @@ fn group_members_on_one_node_need_the_same_vrrp_settings() {
 
 #[test]
 fn tracked_neighbour_must_be_another_host_on_a_shared_subnet() {
-    let site = Site::baseline()
+    let site = TestConfig::baseline()
         .with("R redundancy-group pair track 203.0.113.254 weight 50")
         .with("R redundancy-group pair track 192.0.2.250 ip-address 192.0.2.250")
         .assert_valid();
-    let tracked = &site.routers()[0].redundancy_groups[0].tracked;
+    let tracked = &site.routers()[0].redundancy_groups[0].tracked_hosts;
     let tracked: Vec<_> = tracked
         .iter()
         .map(|one| (one.address, one.weight))
@@ -143,7 +143,7 @@ fn tracked_neighbour_must_be_another_host_on_a_shared_subnet() {
         tracked,
         expected.map(|(text, weight)| (text.parse().unwrap(), weight))
     );
-    Site::baseline()
+    TestConfig::baseline()
         .with("R redundancy-group pair track 198.51.100.9 weight 50")
         .with("R redundancy-group pair track 203.0.113.3 weight 50")
         .assert_errors(&[
@@ -161,12 +161,12 @@ fn tracked_neighbour_must_be_another_host_on_a_shared_subnet() {
 #[test]
 fn tcp_port_tracking_cannot_be_combined_with_bfd() {
     let track = "R redundancy-group pair track 203.0.113.254";
-    let site = Site::baseline()
+    let site = TestConfig::baseline()
         .with(&format!("{track} tcp-port 443"))
         .assert_valid();
-    let tracked = &site.routers()[0].redundancy_groups[0].tracked[0];
+    let tracked = &site.routers()[0].redundancy_groups[0].tracked_hosts[0];
     assert_eq!((tracked.tcp_port, tracked.gateway), (Some(443), None));
-    Site::baseline()
+    TestConfig::baseline()
         .with(&format!("{track} tcp-port 443"))
         .with(&format!("{track} bfd multiplier 3"))
         .assert_errors(&[(
@@ -178,19 +178,25 @@ fn tcp_port_tracking_cannot_be_combined_with_bfd() {
 #[test]
 fn routing_is_tracked_by_default_and_shared_interfaces_cannot_be_tracked() {
     let group = "R redundancy-group pair";
-    let conditions = |site: Site| {
+    let conditions = |site: TestConfig| {
         site.assert_valid().routers()[0].redundancy_groups[0]
             .conditions
             .clone()
     };
-    assert_eq!(conditions(Site::baseline()), [(Condition::Routing, 100)]);
-    let site = Site::baseline()
+    assert_eq!(
+        conditions(TestConfig::baseline()),
+        [(TrackedCondition::Routing, 100)]
+    );
+    let site = TestConfig::baseline()
         .with(&format!("{group} routing-weight 0"))
         .with(&format!("{group} sessions-weight 30"))
         .with(&format!("{group} track-process dnsmasq weight 20"));
-    let process = Condition::Process("dnsmasq".into());
-    assert_eq!(conditions(site), [(Condition::Sessions, 30), (process, 20)]);
-    Site::baseline()
+    let process = TrackedCondition::Process("dnsmasq".into());
+    assert_eq!(
+        conditions(site),
+        [(TrackedCondition::Sessions, 30), (process, 20)]
+    );
+    TestConfig::baseline()
         .with(&format!("{group} track-interface a wan weight 20"))
         .assert_errors(&[(
             " redundancy-group pair track-interface a wan device-id",
@@ -200,15 +206,15 @@ fn routing_is_tracked_by_default_and_shared_interfaces_cannot_be_tracked() {
 
 #[test]
 fn bfd_between_the_nodes_of_a_pair_is_valid() {
-    Site::baseline()
+    TestConfig::baseline()
         .with("R redundancy-group pair bfd multiplier 4")
         .assert_valid();
 }
 
 #[test]
-fn other_router_tracking_is_rejected_on_a_two_node_router() {
+fn tracking_a_foreign_vrrp_router_is_rejected_on_a_two_node_router() {
     let track = " redundancy-group pair track 192.0.2.9";
-    Site::baseline()
+    TestConfig::baseline()
         .with(&format!("R{track} other-router true"))
         .assert_errors(&[(&format!("{track} other-router"), "two nodes")]);
 }
@@ -216,7 +222,7 @@ fn other_router_tracking_is_rejected_on_a_two_node_router() {
 #[test]
 fn http_tracking_requires_a_tcp_port_and_a_valid_path() {
     let track = "R redundancy-group pair track 203.0.113.254";
-    let page = |path| Site::baseline().with(&format!("{track} http-path {path}"));
+    let page = |path| TestConfig::baseline().with(&format!("{track} http-path {path}"));
     let port = format!("{track} tcp-port 80");
     let leaf = " redundancy-group pair track 203.0.113.254 http-path";
     page("/health?full=1").with(&port).assert_valid();
@@ -231,22 +237,22 @@ fn http_tracking_requires_a_tcp_port_and_a_valid_path() {
 #[test]
 fn tracking_via_a_gateway_requires_a_remote_host_and_an_on_link_gateway() {
     let track = "R redundancy-group pair track";
-    let site = Site::baseline()
+    let site = TestConfig::baseline()
         .with(&format!("{track} 198.51.100.7 gateway-ip 203.0.113.254"))
         .assert_valid();
-    let tracked = &site.routers()[0].redundancy_groups[0].tracked[0];
+    let tracked = &site.routers()[0].redundancy_groups[0].tracked_hosts[0];
     assert_eq!(tracked.gateway, Some("203.0.113.254".parse().unwrap()));
-    let site = Site::baseline()
+    let site = TestConfig::baseline()
         .with(&format!("{track} 198.51.100.7 gateway-ip 203.0.113.254"))
         .with(&format!("{track} 198.51.100.7 bfd multiplier 5"))
         .assert_valid();
-    let tracked = &site.routers()[0].redundancy_groups[0].tracked[0];
+    let tracked = &site.routers()[0].redundancy_groups[0].tracked_hosts[0];
     assert_eq!(tracked.bfd.map(|bfd| bfd.multiplier), Some(5));
 
     let fails = |host: &str, more: &[&str], leaf: &str, reason: &str| {
         let lines = more.iter().map(|line| format!("{track} {host} {line}"));
         let path = format!(" redundancy-group pair track {host} {leaf}");
-        let site = lines.fold(Site::baseline(), |site, line| site.with(&line));
+        let site = lines.fold(TestConfig::baseline(), |site, line| site.with(&line));
         site.assert_errors(&[(&path, reason)]);
     };
     for (host, reason) in [
@@ -300,7 +306,7 @@ fn broadcast_network_and_link_local_addresses_cannot_be_tracked() {
         ("fe80::1", "does not say on which interface it is"),
     ] {
         let path = format!(" redundancy-group pair track {address} ip-address");
-        Site::baseline()
+        TestConfig::baseline()
             .with(&format!(
                 "R redundancy-group pair track {address} weight 50"
             ))
@@ -310,7 +316,7 @@ fn broadcast_network_and_link_local_addresses_cannot_be_tracked() {
 
 #[test]
 fn group_tracks_at_most_sixteen_neighbours() {
-    let many = (10..27).fold(Site::baseline(), |site, host| {
+    let many = (10..27).fold(TestConfig::baseline(), |site, host| {
         site.with(&format!(
             "R redundancy-group pair track 203.0.113.{host} weight 9"
         ))
@@ -324,7 +330,7 @@ fn group_tracks_at_most_sixteen_neighbours() {
 #[test]
 fn tracking_weight_too_small_for_a_switchover_causes_a_warning() {
     let better = |weight| {
-        Site::baseline()
+        TestConfig::baseline()
             .with("A device-interface lan vrrp priority 150")
             .with("A device-interface wan vrrp priority 150")
             .with(&format!(
@@ -347,14 +353,16 @@ fn tracking_weight_too_small_for_a_switchover_causes_a_warning() {
 fn revert_policy_is_checked_against_priorities_window_and_preempt() {
     let policy = |policy: &str| format!("R redundancy-group pair revert policy {policy}");
     let better = || {
-        Site::baseline()
+        TestConfig::baseline()
             .with("A device-interface lan vrrp priority 110")
             .with("A device-interface wan vrrp priority 110")
     };
-    Site::baseline().with(&policy("manual")).assert_warnings(&[(
-        " redundancy-group pair revert policy",
-        "both nodes have the same priority",
-    )]);
+    TestConfig::baseline()
+        .with(&policy("manual"))
+        .assert_warnings(&[(
+            " redundancy-group pair revert policy",
+            "both nodes have the same priority",
+        )]);
     let valid = better()
         .with(&policy("at-window"))
         .with("R redundancy-group pair revert window-start 23")

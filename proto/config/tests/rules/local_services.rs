@@ -1,17 +1,17 @@
 //! Validation of host services, host interfaces and router advertisements.
 
-use super::support::Site;
+use super::support::TestConfig;
 
 const LAN_PATH: &str = "device-interface lan network-interface lan";
 const HOST_ADDRESS_PATH: &str = "device-interface linux network-interface linux address 198.18.9.1";
 
-fn site_with_lan(lines: &[&str]) -> Site {
-    lines.iter().fold(Site::baseline(), |site, line| {
-        site.on_both(&format!("{LAN_PATH} {line}"))
+fn site_with_lan(lines: &[&str]) -> TestConfig {
+    lines.iter().fold(TestConfig::baseline(), |site, line| {
+        site.with_on_both_nodes(&format!("{LAN_PATH} {line}"))
     })
 }
 
-fn assert_rejected(site: &Site, reason: &str) {
+fn assert_rejected(site: &TestConfig, reason: &str) {
     let problems = site.validate().unwrap_err();
     assert!(
         problems
@@ -83,7 +83,8 @@ fn unusable_router_advertisements_are_refused() {
         ("dns-search-domain a..b", "between dots"),
     ] {
         assert_rejected(
-            &enabled().on_both(&format!("{LAN_PATH} router-advertisement-options {option}")),
+            &enabled()
+                .with_on_both_nodes(&format!("{LAN_PATH} router-advertisement-options {option}")),
             reason,
         );
     }
@@ -92,22 +93,22 @@ fn unusable_router_advertisements_are_refused() {
 #[test]
 fn host_interfaces_with_the_same_name_must_match_on_both_nodes() {
     let bare = || {
-        Site::baseline()
-            .on_both("device-interface linux type host")
-            .on_both("device-interface linux interface-name host0")
-            .on_both(&format!("{HOST_ADDRESS_PATH} prefix-length 30"))
+        TestConfig::baseline()
+            .with_on_both_nodes("device-interface linux type host")
+            .with_on_both_nodes("device-interface linux interface-name host0")
+            .with_on_both_nodes(&format!("{HOST_ADDRESS_PATH} prefix-length 30"))
     };
     assert_rejected(&bare(), "Linux needs an address");
-    let site = || bare().on_both(&format!("{HOST_ADDRESS_PATH} gateway 198.18.9.2"));
+    let site = || bare().with_on_both_nodes(&format!("{HOST_ADDRESS_PATH} gateway 198.18.9.2"));
     let valid = site().assert_needs_v16("linux");
     let [a, b] = [0, 1].map(|node| &valid.routers()[0].nodes[node].device_interfaces[2]);
     assert_eq!((a, a.host_device.as_deref()), (b, Some("host0")));
     assert_rejected(
-        &site().on_both("device-interface linux vrrp enabled true"),
+        &site().with_on_both_nodes("device-interface linux vrrp enabled true"),
         "no link to the other node",
     );
     assert_rejected(
-        &site().on_both("device-interface linux network-interface linux vlan 2"),
+        &site().with_on_both_nodes("device-interface linux network-interface linux vlan 2"),
         "untagged",
     );
     assert_rejected(

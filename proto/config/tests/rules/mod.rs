@@ -30,11 +30,11 @@ mod trunk;
 mod value;
 mod vrrp;
 
-use support::{Site, assert_exact_errors};
+use support::{TestConfig, assert_exact_errors};
 
 #[test]
 fn baseline_configuration_is_valid_without_warnings() {
-    let valid = Site::baseline().validate().unwrap();
+    let valid = TestConfig::baseline().validate().unwrap();
     assert_eq!(valid.warnings(), []);
 }
 
@@ -46,7 +46,7 @@ fn empty_configuration_is_rejected() {
 
 #[test]
 fn all_errors_are_reported_together_in_file_order() {
-    let site = Site::baseline()
+    let site = TestConfig::baseline()
         .without("authority name")
         .with("A device-interface lan network-interface lan mtu 100000")
         .with("B device-interface lan network-interface lan mtu 100000")
@@ -79,7 +79,7 @@ fn all_errors_are_reported_together_in_file_order() {
 
 #[test]
 fn error_message_has_position_path_value_reason_and_fix() {
-    let site = Site::baseline().with("A device-interface lan vrrp priority 0");
+    let site = TestConfig::baseline().with("A device-interface lan vrrp priority 0");
     let found = site.validate().unwrap_err();
     let text = found[0].to_string();
     let line = found[0].at.unwrap().line;

@@ -6,25 +6,25 @@ use types::access::Capability;
 use types::retention::Tier;
 use types::stat::Metric;
 
-use super::support::Site;
+use super::support::TestConfig;
 
 const THRESHOLD_PATH: &str = "service-area-alarm-threshold-profile";
 const RETENTION_PATH: &str = "system metrics retention";
 const CPU_METRIC: &str = "/stats/process/thread/cpu/usage";
 
-fn threshold_site(setting: &str) -> Site {
-    Site::baseline().with(&format!("R {THRESHOLD_PATH} {setting}"))
+fn threshold_site(setting: &str) -> TestConfig {
+    TestConfig::baseline().with(&format!("R {THRESHOLD_PATH} {setting}"))
 }
 
-fn retention_site(setting: &str) -> Site {
-    Site::baseline().with(&format!("R {RETENTION_PATH} {setting}"))
+fn retention_site(setting: &str) -> TestConfig {
+    TestConfig::baseline().with(&format!("R {RETENTION_PATH} {setting}"))
 }
 
 #[test]
 fn alarm_thresholds_and_retention_have_the_specified_defaults() {
-    let valid = Site::baseline().assert_valid();
+    let valid = TestConfig::baseline().assert_valid();
     let monitoring = &valid.routers()[0].monitoring;
-    let it = monitoring.session_processing;
+    let it = monitoring.average_load_thresholds;
     assert_eq!((it.trigger_percent, it.clear_percent), (85, 70));
     assert_eq!(
         [it.trigger_window, it.clear_window],
@@ -33,7 +33,7 @@ fn alarm_thresholds_and_retention_have_the_specified_defaults() {
     let tiers = monitoring
         .retention
         .iter()
-        .map(|it| (it.interval.as_secs(), it.points()));
+        .map(|it| (it.interval.as_secs(), it.points_per_series()));
     assert_eq!(
         tiers.collect::<Vec<_>>(),
         [(5, 720), (300, 288), (3_600, 4_320)]
@@ -91,7 +91,7 @@ fn disabling_a_retention_tier_disables_the_coarser_ones() {
 #[test]
 fn metrics_profile_retains_the_series_that_match_its_filters() {
     const TCP_METRIC: &str = "/stats/aggregate-session/by-service/bandwidth-tcp";
-    let valid = Site::baseline()
+    let valid = TestConfig::baseline()
         .with(&format!(
             "authority metrics-profile tcp metric {TCP_METRIC}"
         ))
@@ -104,7 +104,7 @@ fn metrics_profile_retains_the_series_that_match_its_filters() {
         let labels = ["highway".to_owned(), thread.to_owned()];
         valid.routers()[0]
             .monitoring
-            .tier_of(Metric::find(id).unwrap(), &labels)
+            .retention_tier_of(Metric::find(id).unwrap(), &labels)
     };
     assert_eq!(tier(CPU_METRIC, "SessionProc-00"), Some(Tier::Intermediate));
     assert_eq!(tier(CPU_METRIC, "heartbeat"), Some(Tier::Short));
@@ -119,8 +119,8 @@ fn metrics_profile_retains_the_series_that_match_its_filters() {
 /// Checks the suggestion for an unknown metric (requirement O-05). The wrong path occurs in the specification itself.
 #[test]
 fn unknown_metric_error_suggests_the_closest_path() {
-    let site =
-        Site::baseline().with("authority metrics-profile p metric /stats/process/thread/cpu/depth");
+    let site = TestConfig::baseline()
+        .with("authority metrics-profile p metric /stats/process/thread/cpu/depth");
     let found = site.validate().unwrap_err();
     assert_eq!(
         found[0].next_step,
@@ -129,8 +129,8 @@ fn unknown_metric_error_suggests_the_closest_path() {
 }
 
 #[test]
-fn ineffective_metrics_profiles_and_alarm_shelves_are_rejected() {
-    Site::baseline()
+fn ineffective_metrics_profiles_and_alarm_suppression_rules_are_rejected() {
+    TestConfig::baseline()
         .with("authority metrics-profile empty")
         .with(&format!("authority metrics-profile p metric {CPU_METRIC}"))
         .with("authority metrics-profile p filter peer value x")
@@ -157,15 +157,16 @@ fn ineffective_metrics_profiles_and_alarm_shelves_are_rejected() {
 
 #[test]
 fn user_roles_are_resolved_and_invalid_access_settings_are_rejected() {
-    let with =
-        |site: Site, setting: &str| site.with(&format!("authority access-management {setting}"));
+    let with = |site: TestConfig, setting: &str| {
+        site.with(&format!("authority access-management {setting}"))
+    };
     let lines = [
         "role r capability config-write",
         "role r resource /authority/tenant",
         "user u uid 7",
         "user u role r",
     ];
-    let site = || lines.into_iter().fold(Site::baseline(), with);
+    let site = || lines.into_iter().fold(TestConfig::baseline(), with);
     let valid = site().assert_valid();
     let role = &valid.authority().access.users[0].roles[0];
     assert_eq!(role.capabilities, [Capability::ConfigWrite]);

@@ -1,9 +1,9 @@
 //! Validation of multicast services, IGMP, MLD and PIM.
 
-use super::support::Site;
+use super::support::TestConfig;
 
-fn multicast_site(lines: &str) -> Site {
-    let site = Site::baseline()
+fn multicast_site(lines: &str) -> TestConfig {
+    let site = TestConfig::baseline()
         .with("authority service tv address 233.252.0.0/24")
         .with("authority service tv scope public")
         .with("R routing default-instance router-id 192.0.2.1")

@@ -1,10 +1,10 @@
 //! Validation of port forwards, 1:1 NAT, NAT pools and several routes for one service.
 
-use super::support::Site;
+use super::support::TestConfig;
 
 /// The baseline site with a port forward, a 1:1 NAT mapping, a NAT pool, a probed route and the `;`-separated lines in
 /// `more`.
-fn nat_site(more: &str) -> Site {
+fn nat_site(more: &str) -> TestConfig {
     let base = "authority service web address 203.0.113.1; authority service web scope public;
         authority service web transport tcp port-range 80 end-port 89;
         R service-route web service-name web; R service-route web nat-target 192.0.2.80;
@@ -20,9 +20,9 @@ fn nat_site(more: &str) -> Site {
         .chain(more.split(';'))
         .map(str::trim)
         .filter(|it| !it.is_empty());
-    lines.fold(Site::baseline(), |site, line| {
+    lines.fold(TestConfig::baseline(), |site, line| {
         match line.strip_prefix("LAN ") {
-            Some(rest) => site.on_both(&format!(
+            Some(rest) => site.with_on_both_nodes(&format!(
                 "device-interface lan network-interface lan {rest}"
             )),
             None => site.with(line),
@@ -49,7 +49,7 @@ fn assert_rejected(more: &str, reason: &str) {
 }
 
 #[test]
-fn a_thousand_disjoint_forwards_and_a_default_server_are_valid() {
+fn a_thousand_disjoint_port_forwards_and_a_catch_all_forward_are_valid() {
     let many: String = (90..1090)
         .map(|port| {
             port_forward_lines(
@@ -180,7 +180,7 @@ fn ineffective_route_weights_priorities_and_probes_are_rejected() {
 
 #[test]
 fn second_route_for_a_service_needs_cluster_version_16() {
-    let mut site = Site::baseline().without("R service-route internet");
+    let mut site = TestConfig::baseline().without("R service-route internet");
     for name in ["one", "two"] {
         for line in [
             "service-name internet",

@@ -2,24 +2,24 @@
 
 use config::valid::SessionProcessors;
 
-use super::support::Site;
+use super::support::TestConfig;
 
 #[test]
 fn a_router_has_one_or_two_nodes() {
-    Site::baseline()
+    TestConfig::baseline()
         .with("R node c role combo")
         .assert_errors(&[(" node c", "a router has two nodes at most")]);
-    Site::baseline()
+    TestConfig::baseline()
         .with("authority router empty name empty")
         .assert_errors(&[("authority router empty", "it has no node")]);
 }
 
 #[test]
 fn session_processor_settings_must_match_on_both_nodes() {
-    Site::baseline()
+    TestConfig::baseline()
         .with("A session-setup-scaling false")
         .assert_errors(&[(" node b session-setup-scaling", "it differs from node a")]);
-    Site::baseline()
+    TestConfig::baseline()
         .with("A session-processor-mode manual")
         .with("A session-processor-count 4")
         .with("B session-processor-mode manual")
@@ -30,7 +30,7 @@ fn session_processor_settings_must_match_on_both_nodes() {
 #[test]
 fn processor_count_is_required_in_manual_mode_and_rejected_otherwise() {
     let both = |line: &str| {
-        Site::baseline()
+        TestConfig::baseline()
             .with(&format!("A {line}"))
             .with(&format!("B {line}"))
     };
@@ -59,7 +59,7 @@ fn processor_count_is_required_in_manual_mode_and_rejected_otherwise() {
 
 #[test]
 fn disabling_session_setup_scaling_gives_one_processor() {
-    let off = Site::baseline()
+    let off = TestConfig::baseline()
         .with("A session-setup-scaling false")
         .with("B session-setup-scaling false");
     let valid = off.assert_valid();

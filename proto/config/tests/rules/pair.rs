@@ -1,10 +1,10 @@
 //! Tests that a shared interface is configured consistently on both nodes.
 
-use super::support::Site;
+use super::support::TestConfig;
 
 #[test]
 fn shared_interface_needs_the_same_vrid_on_both_nodes() {
-    let site = Site::baseline().replacing(
+    let site = TestConfig::baseline().replacing(
         "B device-interface lan vrrp vrid",
         "B device-interface lan vrrp vrid 11",
     );
@@ -25,7 +25,7 @@ fn shared_interface_needs_the_same_vrid_on_both_nodes() {
 
 #[test]
 fn shared_interface_disabled_on_only_one_node_is_rejected() {
-    let site = Site::baseline().with("B device-interface lan enabled false");
+    let site = TestConfig::baseline().with("B device-interface lan enabled false");
     let found = site.validate().unwrap_err();
     assert!(found.iter().any(|problem| {
         problem.path == "authority router pair node a device-interface lan vrrp vrid"
@@ -35,7 +35,7 @@ fn shared_interface_disabled_on_only_one_node_is_rejected() {
 
 #[test]
 fn single_node_router_may_enable_vrrp() {
-    let valid = Site::baseline()
+    let valid = TestConfig::baseline()
         .without("B ")
         .without("R redundancy-group pair member b")
         .assert_valid();
@@ -44,7 +44,7 @@ fn single_node_router_may_enable_vrrp() {
 
 #[test]
 fn inter_node_bfd_is_rejected_on_a_single_node_router() {
-    Site::baseline()
+    TestConfig::baseline()
         .without("B ")
         .without("R redundancy-group pair member b")
         .with("R redundancy-group pair bfd multiplier 4")
@@ -57,11 +57,13 @@ fn advertisement_interval_must_match_on_both_nodes() {
         ("A", 10, "it is 10 in the other half"),
         ("B", 100, "it is 1000 in the other half"),
     ] {
-        let site = ["lan", "wan"].iter().fold(Site::baseline(), |site, port| {
-            site.with(&format!(
-                "{node} device-interface {port} vrrp advertisement-interval {interval}"
-            ))
-        });
+        let site = ["lan", "wan"]
+            .iter()
+            .fold(TestConfig::baseline(), |site, port| {
+                site.with(&format!(
+                    "{node} device-interface {port} vrrp advertisement-interval {interval}"
+                ))
+            });
         site.assert_errors(&[
             (
                 " node b device-interface lan vrrp advertisement-interval",
@@ -79,7 +81,7 @@ fn advertisement_interval_must_match_on_both_nodes() {
 fn preempt_and_virtual_mac_must_match_on_both_nodes() {
     let preempt = ["A lan", "A wan"]
         .iter()
-        .fold(Site::baseline(), |site, port| {
+        .fold(TestConfig::baseline(), |site, port| {
             let (node, device) = port.split_once(' ').unwrap();
             site.with(&format!(
                 "{node} device-interface {device} vrrp preempt true"
@@ -95,7 +97,7 @@ fn preempt_and_virtual_mac_must_match_on_both_nodes() {
             "it is true in the other half",
         ),
     ]);
-    Site::baseline()
+    TestConfig::baseline()
         .with("A device-interface lan shared-phys-address 02:00:00:00:00:01")
         .assert_errors(&[(
             " node b device-interface lan shared-phys-address",
@@ -133,11 +135,11 @@ fn shared_network_interface_settings_must_match_on_both_nodes() {
             "it lacks what the other half has",
         ),
     ] {
-        Site::baseline()
+        TestConfig::baseline()
             .with(&line)
             .assert_errors(&[(&path, reason)]);
     }
-    Site::baseline()
+    TestConfig::baseline()
         .replacing(
             &format!("B {lan} tenant"),
             "authority tenant other name other",
@@ -146,7 +148,7 @@ fn shared_network_interface_settings_must_match_on_both_nodes() {
             &format!(" node b {lan} tenant"),
             "it is lan in the other half",
         )]);
-    Site::baseline()
+    TestConfig::baseline()
         .replacing(
             &format!("B {lan} global-id"),
             &format!("B {lan} global-id 7"),
@@ -160,7 +162,7 @@ fn shared_network_interface_settings_must_match_on_both_nodes() {
 #[test]
 fn equal_values_in_different_notation_match_across_nodes() {
     let lan = "device-interface lan network-interface lan";
-    Site::baseline()
+    TestConfig::baseline()
         .with(&format!("A {lan} address 2001:db8:1::1 prefix-length 64"))
         .with(&format!(
             "B {lan} address 2001:DB8:1:0::1 prefix-length 064"

@@ -1,24 +1,24 @@
 //! Tests of security policies, adjacencies and neighborhoods.
 
 use config::edit::{Edit, Path, diff};
-use config::valid::{Delivery, SessionRecovery};
+use config::valid::{ForwardingMethod, SessionRecovery};
 
-use crate::rules::support::Site;
+use crate::rules::support::TestConfig;
 
 const WAN_PATH: &str = "device-interface wan network-interface wan";
 const SECRET_LEAF: &str = "secret 0123456789abcdefghijklmn";
 
-fn with_wan_line(site: Site, line: &str) -> Site {
+fn with_wan_line(site: TestConfig, line: &str) -> TestConfig {
     site.with(&format!("A {WAN_PATH} {line}"))
         .with(&format!("B {WAN_PATH} {line}"))
 }
 
-fn secured_site() -> Site {
-    let site = Site::baseline().with(&format!("authority security lab key 1 {SECRET_LEAF}"));
+fn site_with_security_policy() -> TestConfig {
+    let site = TestConfig::baseline().with(&format!("authority security lab key 1 {SECRET_LEAF}"));
     with_wan_line(site, "inter-router-security lab")
 }
 
-fn with_hub_route(site: Site) -> Site {
+fn with_hub_route(site: TestConfig) -> TestConfig {
     with_wan_line(site, "adjacency 203.0.113.9 hub cost 5").replacing(
         "R service-route internet use-learned",
         "R service-route internet peer hub peer hub",
@@ -27,11 +27,11 @@ fn with_hub_route(site: Site) -> Site {
 
 #[test]
 fn peer_route_needs_an_adjacency_with_a_security_policy() {
-    let valid = with_hub_route(secured_site()).assert_valid();
+    let valid = with_hub_route(site_with_security_policy()).assert_valid();
     let router = &valid.routers()[0];
     assert_eq!(
         router.service_routes[0].delivery,
-        Delivery::Peers(vec!["hub".into()])
+        ForwardingMethod::Peers(vec!["hub".into()])
     );
     let paths = router
         .adjacencies
@@ -48,17 +48,17 @@ fn peer_route_needs_an_adjacency_with_a_security_policy() {
     assert!(!format!("{valid:?}").contains("abcdefgh"));
 
     let [a, b] = ["a", "b"].map(|node| format!(" node {node} {WAN_PATH}"));
-    with_hub_route(Site::baseline()).assert_errors(&[
+    with_hub_route(TestConfig::baseline()).assert_errors(&[
         (&a, "no inter-router-security"),
         (&b, "no inter-router-security"),
     ]);
-    with_hub_route(secured_site())
+    with_hub_route(site_with_security_policy())
         .with("R service-route internet peer other peer other")
         .assert_errors(&[(
             " service-route internet peer other",
             "has a path to this peer",
         )]);
-    with_hub_route(secured_site())
+    with_hub_route(site_with_security_policy())
         .with("R service-route internet use-learned-routes true")
         .assert_errors(&[(" service-route internet", "use-learned-routes and peer")]);
 }
@@ -72,21 +72,24 @@ fn adjacency_must_name_another_router_at_a_usable_address() {
         ("2001:db8::1 hub", "no address of the peer's family"),
     ] {
         let [a, b] = ["a", "b"].map(|node| format!(" node {node} {WAN_PATH} adjacency {key}"));
-        with_wan_line(secured_site(), &format!("adjacency {key} cost 1"))
-            .assert_errors(&[(&a, reason), (&b, reason)]);
+        with_wan_line(
+            site_with_security_policy(),
+            &format!("adjacency {key} cost 1"),
+        )
+        .assert_errors(&[(&a, reason), (&b, reason)]);
     }
 }
 
 #[test]
 fn security_policy_needs_long_keys_and_an_existing_send_key() {
     let security = "authority security lab";
-    let with = |line: &str| secured_site().with(&format!("{security} {line}"));
+    let with = |line: &str| site_with_security_policy().with(&format!("{security} {line}"));
     with("key 2 secret short").assert_errors(&[(&format!("{security} key 2"), "fewer than 24")]);
     with("send-key 2").assert_errors(&[(&format!("{security} send-key"), "no key with this id")]);
-    Site::baseline()
+    TestConfig::baseline()
         .with(&format!("{security} encrypt false"))
         .assert_errors(&[(security, "no key")]);
-    let signs = |site: Site| site.assert_valid().authority().security_policies[0].keys[0].0;
+    let signs = |site: TestConfig| site.assert_valid().authority().security_policies[0].keys[0].0;
     let two = || with(&format!("key 7 {SECRET_LEAF}"));
     assert_eq!(
         [
@@ -101,14 +104,14 @@ fn security_policy_needs_long_keys_and_an_existing_send_key() {
 fn max_loss_is_a_percentage_with_up_to_two_decimals() {
     let policy = "authority service-policy voice";
     let site = |loss| {
-        Site::baseline()
+        TestConfig::baseline()
             .with("authority service internet service-policy voice")
             .with(&format!("{policy} path-quality-filter true"))
             .with(&format!("{policy} max-loss {loss}"))
     };
     let hundredths = |loss| {
         site(loss).assert_valid().authority().service_policies[0]
-            .paths
+            .path_policy
             .limits
             .unwrap()
             .loss_basis_points
@@ -151,7 +154,7 @@ fn a_neighborhood_gives_a_spoke_a_path_to_its_hub_and_none_to_another_spoke() {
 fn overridden_adjacency_applies_to_both_nodes_and_ignores_neighborhood_changes() {
     const HUB_WAN_PATH: &str = "authority router hub node h device-interface wan";
     let site = with_wan_line(
-        with_wan_line(secured_site(), "neighborhood net cost 7"),
+        with_wan_line(site_with_security_policy(), "neighborhood net cost 7"),
         "neighborhood net bfd multiplier 5",
     );
     let hub = [
@@ -188,15 +191,15 @@ fn overridden_adjacency_applies_to_both_nodes_and_ignores_neighborhood_changes()
     let (bare, mut typed) = (Edit::read(&place).unwrap(), tree.clone());
     typed.apply(&bare).unwrap();
     assert!(
-        typed.override_generated(node.path()).is_empty(),
+        typed.make_adjacencies_explicit(node.path()).is_empty(),
         "typed with its defaults"
     );
-    assert_eq!(typed.override_generated(bare.path()).len(), 2);
-    assert_eq!(tree.override_generated(node.path()).len(), 2);
+    assert_eq!(typed.make_adjacencies_explicit(bare.path()).len(), 2);
+    assert_eq!(tree.make_adjacencies_explicit(node.path()).len(), 2);
     assert_eq!(tree, typed);
     assert!(
         tree.generated_settings(node.path()).is_empty()
-            && tree.override_generated(node.path()).is_empty()
+            && tree.make_adjacencies_explicit(node.path()).is_empty()
     );
     let remaining = tree.generated_settings(&Path::default());
     assert!(!remaining.is_empty(), "the hub's own");
@@ -213,7 +216,7 @@ fn waypoint_port_range_needs_at_least_512_ports() {
     const PORT_RANGE_PATH: &str = "adjacency 203.0.113.9 hub port-range";
     let site = |last: u16| {
         with_wan_line(
-            with_hub_route(secured_site()),
+            with_hub_route(site_with_security_policy()),
             &format!("{PORT_RANGE_PATH} end-port {last}"),
         )
     };

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use config::valid::{RoutingPlacement, StaticTarget};
 
-use crate::rules::support::Site;
+use crate::rules::support::TestConfig;
 
-const INSTANCE: &str = " routing default-instance";
+const ROUTING_INSTANCE_PATH: &str = " routing default-instance";
 const BGP_PATH: &str = " routing default-instance routing-protocol bgp";
-const OSPF_WAN: &str = "ospf ospfv2 area 0.0.0.0 interface a wan";
+const OSPF_WAN_PATH: &str = "ospf ospfv2 area 0.0.0.0 interface a wan";
 
-fn bgp_site() -> Site {
-    Site::baseline()
-        .with(&format!("R{INSTANCE} router-id 203.0.113.1"))
+fn bgp_site() -> TestConfig {
+    TestConfig::baseline()
+        .with(&format!("R{ROUTING_INSTANCE_PATH} router-id 203.0.113.1"))
         .with(&format!("R{BGP_PATH} local-as 64500"))
         .with(&format!("R{BGP_PATH} graceful-restart mode enabled"))
         .with(&format!(
@@ -22,17 +22,20 @@ fn bgp_site() -> Site {
 
 /// For each `(line, path, reason)` case, asserts that adding the line to the routing instance causes exactly that
 /// error.
-fn assert_each_fails(site: impl Fn() -> Site, cases: &[(&str, &str, &str)]) {
+fn assert_each_line_is_rejected(site: impl Fn() -> TestConfig, cases: &[(&str, &str, &str)]) {
     for (line, path, reason) in cases {
         site()
-            .with(&format!("R{INSTANCE} {line}"))
-            .assert_errors(&[(&format!("{INSTANCE} {path}"), reason)]);
+            .with(&format!("R{ROUTING_INSTANCE_PATH} {line}"))
+            .assert_errors(&[(&format!("{ROUTING_INSTANCE_PATH} {path}"), reason)]);
     }
 }
 
 #[test]
 fn leaves_of_omitted_containers_get_their_defaults() {
-    assert_eq!(Site::baseline().assert_valid().routers()[0].protocols, None);
+    assert_eq!(
+        TestConfig::baseline().assert_valid().routers()[0].protocols,
+        None
+    );
     let valid = bgp_site().assert_valid();
     let protocols = valid.routers()[0].protocols.as_ref().unwrap();
     assert_eq!(
@@ -51,13 +54,13 @@ fn bgp_without_graceful_restart_on_a_pair_causes_a_warning() {
 
 #[test]
 fn bgp_requires_a_nonzero_ipv4_router_id() {
-    let nameless = || bgp_site().without(&format!("R{INSTANCE} router-id"));
-    nameless().assert_errors(&[(&format!("{INSTANCE} router-id"), "required")]);
+    let nameless = || bgp_site().without(&format!("R{ROUTING_INSTANCE_PATH} router-id"));
+    nameless().assert_errors(&[(&format!("{ROUTING_INSTANCE_PATH} router-id"), "required")]);
     let cases = [
         ("router-id 2001:db8::1", "router-id", "32 bits"),
         ("router-id 0.0.0.0", "router-id", "not a valid router ID"),
     ];
-    assert_each_fails(nameless, &cases);
+    assert_each_line_is_rejected(nameless, &cases);
 }
 
 #[test]
@@ -108,15 +111,18 @@ fn values_that_frr_would_misinterpret_are_rejected() {
         (&*format!("{matched} 33"), matched, "no prefix within"),
         (&*format!("{itself} protocol bgp"), itself, "itself"),
     ];
-    assert_each_fails(bgp_site, &cases);
+    assert_each_line_is_rejected(bgp_site, &cases);
 }
 
 #[test]
 fn ospf_interface_must_be_unique_with_a_matching_address_family() {
-    let site = || bgp_site().with(&format!("R{INSTANCE} {OSPF_WAN} cost 5"));
+    let site = || bgp_site().with(&format!("R{ROUTING_INSTANCE_PATH} {OSPF_WAN_PATH} cost 5"));
     site().assert_valid();
-    let (other_half, v3) = (OSPF_WAN.replace(" a ", " b "), OSPF_WAN.replace("v2", "v3"));
-    let dead = format!("{OSPF_WAN} dead-interval");
+    let (other_half, v3) = (
+        OSPF_WAN_PATH.replace(" a ", " b "),
+        OSPF_WAN_PATH.replace("v2", "v3"),
+    );
+    let dead = format!("{OSPF_WAN_PATH} dead-interval");
     let cases = [
         (
             &*format!("{other_half} cost 5"),
@@ -130,10 +136,11 @@ fn ospf_interface_must_be_unique_with_a_matching_address_family() {
         ),
         (&*format!("{dead} 10"), &*dead, "before the next hello"),
     ];
-    assert_each_fails(site, &cases);
-    site()
-        .with("R ha routing prefer both")
-        .assert_errors(&[(&format!("{INSTANCE} {OSPF_WAN}"), "one router-id")]);
+    assert_each_line_is_rejected(site, &cases);
+    site().with("R ha routing prefer both").assert_errors(&[(
+        &format!("{ROUTING_INSTANCE_PATH} {OSPF_WAN_PATH}"),
+        "one router-id",
+    )]);
 }
 
 #[test]
@@ -156,22 +163,28 @@ fn bgp_neighbour_outside_the_first_redundancy_group_is_rejected() {
 #[test]
 fn recursive_next_hop_may_be_off_link_and_tracked_route_needs_a_track_entry() {
     let route = "static-route 198.18.0.0/15 1";
-    let far = Site::baseline()
-        .with(&format!("R{INSTANCE} {route} next-hop 198.51.100.1"))
-        .with(&format!("R{INSTANCE} {route} recursive true"));
+    let far = TestConfig::baseline()
+        .with(&format!(
+            "R{ROUTING_INSTANCE_PATH} {route} next-hop 198.51.100.1"
+        ))
+        .with(&format!("R{ROUTING_INSTANCE_PATH} {route} recursive true"));
     let target = StaticTarget::Recursive([198, 51, 100, 1].into());
     assert_eq!(
         far.assert_valid().routers()[0].static_routes[0].target,
         target
     );
-    let near = || Site::baseline().with(&format!("R{INSTANCE} {route} next-hop 203.0.113.10"));
+    let near = || {
+        TestConfig::baseline().with(&format!(
+            "R{ROUTING_INSTANCE_PATH} {route} next-hop 203.0.113.10"
+        ))
+    };
     let tracked = format!("{route} tracked");
-    assert_each_fails(
+    assert_each_line_is_rejected(
         near,
         &[(&format!("{tracked} true"), &tracked, "is not tracked")],
     );
     near()
-        .with(&format!("R{INSTANCE} {tracked} true"))
+        .with(&format!("R{ROUTING_INSTANCE_PATH} {tracked} true"))
         .with("R redundancy-group pair track 203.0.113.10 weight 1")
         .validate()
         .unwrap();
@@ -191,7 +204,7 @@ fn communities_and_as_paths_are_limited_to_what_frr_accepts() {
             ["65536:1", "+1:1", "\"1:1 exit\""],
         ),
     ] {
-        let path = format!("{INSTANCE} policy p statement 1 {leaf}");
+        let path = format!("{ROUTING_INSTANCE_PATH} policy p statement 1 {leaf}");
         for (good, bad) in good.into_iter().zip(bad) {
             bgp_site().with(&format!("R{path} {good}")).assert_valid();
             bgp_site()
@@ -206,15 +219,15 @@ fn invalid_loopbacks_route_filters_and_ospf_keys_are_rejected() {
     let site = || {
         bgp_site()
             .with(&format!(
-                "R{INSTANCE} interface six ip-address 2001:db8:9::1"
+                "R{ROUTING_INSTANCE_PATH} interface six ip-address 2001:db8:9::1"
             ))
             .with(&format!(
-                "R{INSTANCE} policy p statement 1 match-community 1:1"
+                "R{ROUTING_INSTANCE_PATH} policy p statement 1 match-community 1:1"
             ))
     };
     let source =
         "routing-protocol bgp neighbor 203.0.113.10 transport local-address routing-interface";
-    let kind = format!("{OSPF_WAN} authentication-type");
+    let kind = format!("{OSPF_WAN_PATH} authentication-type");
     for (path, value, reason) in [
         (
             "interface lo ip-address",
@@ -233,15 +246,15 @@ fn invalid_loopbacks_route_filters_and_ospf_keys_are_rejected() {
         (&kind, "md5", "no key"),
         (&kind, "simple", "no password"),
     ] {
-        assert_each_fails(site, &[(&format!("{path} {value}"), path, reason)]);
+        assert_each_line_is_rejected(site, &[(&format!("{path} {value}"), path, reason)]);
     }
-    let password = format!("{OSPF_WAN} auth-password");
-    assert_each_fails(
+    let password = format!("{OSPF_WAN_PATH} auth-password");
+    assert_each_line_is_rejected(
         site,
         &[(&format!("{password} short"), &kind, "would not be used")],
     );
-    assert_each_fails(
-        || site().with(&format!("R{INSTANCE} {kind} simple")),
+    assert_each_line_is_rejected(
+        || site().with(&format!("R{ROUTING_INSTANCE_PATH} {kind} simple")),
         &[(&format!("{password} 123456789"), &password, "more than 8")],
     );
 }

@@ -1,15 +1,15 @@
 //! Validation of service-routes and static routes.
 
-use config::valid::{Delivery, StaticTarget};
+use config::valid::{ForwardingMethod, StaticTarget};
 
-use super::support::Site;
+use super::support::TestConfig;
 
 #[test]
 fn service_route_needs_exactly_one_delivery_method() {
-    Site::baseline()
+    TestConfig::baseline()
         .without("R service-route internet use-learned-routes")
         .assert_errors(&[(" service-route internet", "it has no delivery method")]);
-    Site::baseline()
+    TestConfig::baseline()
         .with("R service-route internet next-hop a wan node-name a")
         .with("R service-route internet next-hop b wan node-name b")
         .assert_errors(&[(" service-route internet", "it has two delivery methods")]);
@@ -17,7 +17,7 @@ fn service_route_needs_exactly_one_delivery_method() {
 
 #[test]
 fn second_learned_routes_service_route_for_a_service_is_rejected() {
-    Site::baseline()
+    TestConfig::baseline()
         .with("R service-route again service-name internet")
         .with("R service-route again use-learned-routes true")
         .assert_errors(&[(
@@ -28,7 +28,7 @@ fn second_learned_routes_service_route_for_a_service_is_rejected() {
 
 #[test]
 fn service_without_a_service_route_causes_a_warning() {
-    Site::baseline()
+    TestConfig::baseline()
         .without("R service-route internet")
         .assert_warnings(&[(
             "authority router pair",
@@ -37,15 +37,15 @@ fn service_without_a_service_route_causes_a_warning() {
 }
 
 /// The test site with a service-route whose next-hops are the WAN interfaces of both nodes.
-fn next_hop_site() -> Site {
-    Site::baseline()
+fn next_hop_site() -> TestConfig {
+    TestConfig::baseline()
         .without("R service-route internet use-learned-routes")
         .with("R service-route internet next-hop a wan node-name a")
         .with("R service-route internet next-hop b wan node-name b")
 }
 
 /// The test site with WAN next-hops and a service inside the WAN subnet, which needs no gateway.
-fn on_link_site() -> Site {
+fn on_link_site() -> TestConfig {
     next_hop_site()
         .without("authority service internet address")
         .with("authority service internet address 203.0.113.128/25")
@@ -67,14 +67,16 @@ fn a_next_hop_without_a_gateway_warns_of_destinations_beyond_its_link() {
 
 #[test]
 fn next_hop_gateway_defaults_to_the_interface_gateway() {
-    let gateways = |site: Site| {
+    let gateways = |site: TestConfig| {
         let valid = site.assert_valid();
         match &valid.router("pair").unwrap().service_routes[0].delivery {
-            Delivery::NextHops(hops) => hops
+            ForwardingMethod::NextHops(hops) => hops
                 .iter()
                 .map(|hop| (hop.via.node.to_string(), hop.via.giid.0, hop.gateway_v4))
                 .collect::<Vec<_>>(),
-            Delivery::LearnedRoutes | Delivery::Peers(_) => panic!("it has next-hops"),
+            ForwardingMethod::LearnedRoutes | ForwardingMethod::Peers(_) => {
+                panic!("it has next-hops")
+            }
         }
     };
     let both = |gateway| vec![("a".to_owned(), 2, gateway), ("b".to_owned(), 2, gateway)];
@@ -96,7 +98,7 @@ fn next_hop_gateway_defaults_to_the_interface_gateway() {
 #[test]
 fn unused_interface_gateway_causes_a_warning() {
     let wan = "device-interface wan network-interface wan address 203.0.113.1 gateway";
-    Site::baseline()
+    TestConfig::baseline()
         .with(&format!("A {wan} 203.0.113.254"))
         .with(&format!("B {wan} 203.0.113.254"))
         .assert_warnings(&[
@@ -191,10 +193,10 @@ const STATIC_ROUTE: &str = "R routing default-instance static-route";
 #[test]
 fn a_static_route_has_exactly_one_target() {
     let path = " routing default-instance static-route 198.51.100.0/24 1";
-    Site::baseline()
+    TestConfig::baseline()
         .with(&format!("{STATIC_ROUTE} 198.51.100.0/24 1 blackhole false"))
         .assert_errors(&[(path, "it has no target")]);
-    Site::baseline()
+    TestConfig::baseline()
         .with(&format!("{STATIC_ROUTE} 198.51.100.0/24 1 blackhole true"))
         .with(&format!(
             "{STATIC_ROUTE} 198.51.100.0/24 1 next-hop 203.0.113.9"
@@ -204,7 +206,7 @@ fn a_static_route_has_exactly_one_target() {
 
 #[test]
 fn static_routes_are_resolved_to_their_egress_interfaces() {
-    let valid = Site::baseline()
+    let valid = TestConfig::baseline()
         .with(&format!("{STATIC_ROUTE} 0.0.0.0/0 1 next-hop 203.0.113.9"))
         .with(&format!("{STATIC_ROUTE} 198.51.100.0/24 5 blackhole true"))
         .with(&format!(
@@ -240,7 +242,7 @@ fn static_next_hop_must_be_another_host_on_a_connected_subnet() {
         ("203.0.113.3", "it is an address of wan on node b"),
         ("2001:db8::1", "different IP versions"),
     ] {
-        Site::baseline()
+        TestConfig::baseline()
             .with(&format!("{STATIC_ROUTE} 0.0.0.0/0 1 next-hop {next_hop}"))
             .assert_errors(&[(
                 " routing default-instance static-route 0.0.0.0/0 1 next-hop",
@@ -251,7 +253,7 @@ fn static_next_hop_must_be_another_host_on_a_connected_subnet() {
 
 #[test]
 fn static_routes_with_the_same_prefix_and_distance_are_rejected() {
-    Site::baseline()
+    TestConfig::baseline()
         .with(&format!("{STATIC_ROUTE} 2001:db8:9::/48 1 blackhole true"))
         .with(&format!("{STATIC_ROUTE} 2001:DB8:9::/48 1 blackhole true"))
         .assert_errors(&[(
@@ -262,7 +264,7 @@ fn static_routes_with_the_same_prefix_and_distance_are_rejected() {
 
 #[test]
 fn static_route_usable_on_only_one_node_causes_a_warning() {
-    let spare = Site::baseline()
+    let spare = TestConfig::baseline()
         .with("A device-interface spare interface-name spare0")
         .with("A device-interface spare network-interface spare global-id 3")
         .with("A device-interface spare network-interface spare address 198.51.100.1 prefix-length 24")
@@ -282,7 +284,7 @@ fn static_route_usable_on_only_one_node_causes_a_warning() {
 
 #[test]
 fn on_link_route_allows_one_interface_per_node() {
-    Site::baseline()
+    TestConfig::baseline()
         .with(&format!(
             "{STATIC_ROUTE} 198.18.0.0/24 1 next-hop-interface a lan node a"
         ))

@@ -46,9 +46,9 @@ B device-interface wan network-interface wan address 203.0.113.1 utility-ip-addr
 ";
 
 /// A test configuration, stored as one line per setting, each with its full path.
-pub(crate) struct Site(Vec<String>);
+pub(crate) struct TestConfig(Vec<String>);
 
-impl Site {
+impl TestConfig {
     pub(crate) fn baseline() -> Self {
         Self(
             BASELINE_CONFIG
@@ -73,7 +73,7 @@ impl Site {
     }
 
     /// Adds `line` to the configuration of both nodes.
-    pub(crate) fn on_both(self, line: &str) -> Self {
+    pub(crate) fn with_on_both_nodes(self, line: &str) -> Self {
         self.with(&format!("A {line}")).with(&format!("B {line}"))
     }
 
@@ -81,7 +81,7 @@ impl Site {
     pub(crate) fn assert_needs_v16(&self, feature: &str) -> Valid {
         let (setting, version) = self
             .candidate()
-            .first_newer_setting(types::ClusterVersion::V15)
+            .first_setting_newer_than(types::ClusterVersion::V15)
             .unwrap();
         assert!(setting.contains(feature), "{setting}");
         assert_eq!(version, types::ClusterVersion::V16);

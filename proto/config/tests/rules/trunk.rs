@@ -2,27 +2,27 @@
 
 use types::{EnforcedMss, VlanId};
 
-use super::support::Site;
+use super::support::TestConfig;
 
 const GUEST_PATH: &str = "device-interface lan network-interface guest";
 
-fn guest_site() -> Site {
-    Site::baseline()
-        .on_both(&format!("{GUEST_PATH} global-id 3"))
-        .on_both(&format!("{GUEST_PATH} address 198.18.0.1 prefix-length 24"))
+fn guest_site() -> TestConfig {
+    TestConfig::baseline()
+        .with_on_both_nodes(&format!("{GUEST_PATH} global-id 3"))
+        .with_on_both_nodes(&format!("{GUEST_PATH} address 198.18.0.1 prefix-length 24"))
 }
 
-fn trunk_site() -> Site {
-    guest_site().on_both(&format!("{GUEST_PATH} vlan 30"))
+fn trunk_site() -> TestConfig {
+    guest_site().with_on_both_nodes(&format!("{GUEST_PATH} vlan 30"))
 }
 
-fn without_utility_ip(site: Site, name: &str, ip: &str) -> Site {
+fn without_utility_ip(site: TestConfig, name: &str, ip: &str) -> TestConfig {
     let line = format!("device-interface {name} network-interface {name} address {ip} utility");
     site.without(&format!("A {line}"))
         .without(&format!("B {line}"))
 }
 
-fn assert_both_fail(site: &Site, path: &str, reason: &str) {
+fn assert_error_on_both_nodes(site: &TestConfig, path: &str, reason: &str) {
     site.assert_errors(&[
         (&format!(" node a {path}"), reason),
         (&format!(" node b {path}"), reason),
@@ -31,13 +31,14 @@ fn assert_both_fail(site: &Site, path: &str, reason: &str) {
 
 #[test]
 fn advertisements_use_the_named_or_lowest_usable_vlan() {
-    let advertised = |site: Site, feature| {
+    let advertised = |site: TestConfig, feature| {
         site.assert_needs_v16(feature).routers()[0].nodes[1].device_interfaces[0]
             .advertising_interface()
             .unwrap()
             .vlan
     };
-    let tagged = || trunk_site().on_both("device-interface lan network-interface lan vlan 40");
+    let tagged =
+        || trunk_site().with_on_both_nodes("device-interface lan network-interface lan vlan 40");
     let usable = || {
         tagged()
             .with(&format!(
@@ -51,15 +52,15 @@ fn advertisements_use_the_named_or_lowest_usable_vlan() {
     assert_eq!(advertised(usable(), "VLAN tag"), VlanId(30));
     assert_eq!(
         advertised(
-            usable().on_both("device-interface lan vrrp vlan 40"),
+            usable().with_on_both_nodes("device-interface lan vrrp vlan 40"),
             "vrrp vlan"
         ),
         VlanId(40)
     );
     for (vlan, reason) in [(30, "no source address"), (31, "no network-interface")] {
         let path = "device-interface lan vrrp vlan";
-        assert_both_fail(
-            &trunk_site().on_both(&format!("{path} {vlan}")),
+        assert_error_on_both_nodes(
+            &trunk_site().with_on_both_nodes(&format!("{path} {vlan}")),
             path,
             reason,
         );
@@ -69,7 +70,7 @@ fn advertisements_use_the_named_or_lowest_usable_vlan() {
 #[test]
 fn duplicate_vlan_tag_error_names_the_conflicting_line() {
     trunk_site()
-        .on_both("device-interface lan network-interface lan vlan 30")
+        .with_on_both_nodes("device-interface lan network-interface lan vlan 30")
         .assert_errors(&[
             (
                 &format!(" node a {GUEST_PATH} vlan"),
@@ -101,7 +102,7 @@ fn vlan_tags_must_match_on_both_nodes() {
 
 #[test]
 fn group_needs_one_member_with_a_vrrp_source_address() {
-    let site = without_utility_ip(Site::baseline(), "wan", "203.0.113.1");
+    let site = without_utility_ip(TestConfig::baseline(), "wan", "203.0.113.1");
     let valid = site.assert_needs_v16("no utility-ip-address");
     assert_eq!(
         valid.routers()[0].nodes[0].device_interfaces[1].advertising_interface(),
@@ -114,14 +115,14 @@ fn group_needs_one_member_with_a_vrrp_source_address() {
 #[test]
 fn virtual_address_may_be_outside_the_utility_address_subnet() {
     for length in [24, 30, 31, 32] {
-        Site::baseline().on_both(&format!("device-interface wan network-interface wan address 198.51.100.1 prefix-length {length}")).assert_needs_v16("no utility-ip-address");
+        TestConfig::baseline().with_on_both_nodes(&format!("device-interface wan network-interface wan address 198.51.100.1 prefix-length {length}")).assert_needs_v16("no utility-ip-address");
     }
 }
 
 #[test]
 fn shared_interfaces_with_a_repeated_vrid_are_paired_by_name() {
     let vrid = "device-interface wan vrrp vrid";
-    let half = Site::baseline().replacing(&format!("A {vrid}"), &format!("A {vrid} 10"));
+    let half = TestConfig::baseline().replacing(&format!("A {vrid}"), &format!("A {vrid} 10"));
     assert!(
         half.validate()
             .unwrap_err()
@@ -135,7 +136,7 @@ fn shared_interfaces_with_a_repeated_vrid_are_paired_by_name() {
 #[test]
 fn enforced_mss_is_a_number_or_a_keyword() {
     let path = "device-interface wan network-interface wan enforced-mss";
-    let site = |value| Site::baseline().on_both(&format!("{path} {value}"));
+    let site = |value| TestConfig::baseline().with_on_both_nodes(&format!("{path} {value}"));
     for (value, mss) in [
         ("1400", EnforcedMss::Bytes(1400)),
         ("automatic", EnforcedMss::Automatic),
@@ -146,5 +147,5 @@ fn enforced_mss_is_a_number_or_a_keyword() {
             mss
         );
     }
-    assert_both_fail(&site("63"), path, "outside 64–8960");
+    assert_error_on_both_nodes(&site("63"), path, "outside 64–8960");
 }

@@ -1,6 +1,6 @@
 //! Tests of individual values: type, range and presence.
 
-use super::support::{Site, full_path};
+use super::support::{TestConfig, full_path};
 
 /// Lines with an invalid value, each with the path of the error and part of its reason.
 const INVALID_VALUE_CASES: &[(&str, &str, &str)] = &[
@@ -94,7 +94,7 @@ const INVALID_VALUE_CASES: &[(&str, &str, &str)] = &[
 #[test]
 fn invalid_values_are_rejected_with_their_path() {
     for (line, path, reason) in INVALID_VALUE_CASES {
-        let found = Site::baseline().with(line).validate().unwrap_err();
+        let found = TestConfig::baseline().with(line).validate().unwrap_err();
         let hit = found.iter().any(|problem| {
             let right_path = problem.path == full_path(path);
             right_path && problem.reason.contains(reason) && !problem.next_step.is_empty()
@@ -115,7 +115,7 @@ fn vrrp_interval_must_be_whole_centiseconds_from_10_to_40950_ms() {
         ("99999999999999999999999", false),
     ] {
         let ports = ["A lan", "A wan", "B lan", "B wan"];
-        let site = ports.iter().fold(Site::baseline(), |site, port| {
+        let site = ports.iter().fold(TestConfig::baseline(), |site, port| {
             let (node, device) = port.split_once(' ').unwrap();
             site.with(&format!(
                 "{node} device-interface {device} vrrp advertisement-interval {interval}"
@@ -142,7 +142,7 @@ fn missing_required_leaves_are_rejected() {
             " node a device-interface lan interface-name",
         ),
     ] {
-        Site::baseline()
+        TestConfig::baseline()
             .without(line)
             .assert_errors(&[(path, "it is required and missing")]);
     }
@@ -151,7 +151,7 @@ fn missing_required_leaves_are_rejected() {
 #[test]
 fn an_address_needs_its_prefix_length() {
     let path = "device-interface lan network-interface lan address 192.0.2.1 prefix-length";
-    Site::baseline()
+    TestConfig::baseline()
         .without(&format!("A {path}"))
         .without(&format!("B {path}"))
         .assert_errors(&[

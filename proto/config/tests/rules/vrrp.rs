@@ -1,13 +1,13 @@
 //! Tests of VRRP address owners, unicast peers, and settings that must match on both nodes.
 
-use crate::rules::support::Site;
+use crate::rules::support::TestConfig;
 
 const LAN_VRRP_PATH: &str = " node a device-interface lan vrrp";
 
 #[test]
 fn vrrp_owner_priority_is_allowed_only_on_a_single_node_router() {
     let owner = || {
-        Site::baseline()
+        TestConfig::baseline()
             .with("A device-interface lan vrrp priority 255")
             .with("A device-interface wan vrrp priority 255")
     };
@@ -35,7 +35,7 @@ fn vrrp_owner_priority_is_allowed_only_on_a_single_node_router() {
 #[test]
 fn unicast_peers_must_be_on_link_and_include_the_other_node() {
     let line = |peer| format!("A device-interface lan vrrp unicast-peer {peer} ip-address {peer}");
-    let pair = || Site::baseline().with(&line("192.0.2.3"));
+    let pair = || TestConfig::baseline().with(&line("192.0.2.3"));
     let valid = pair().with(&line("192.0.2.9")).assert_valid();
     assert_eq!(
         valid.routers()[0].nodes[0].device_interfaces[0]
@@ -51,14 +51,14 @@ fn unicast_peers_must_be_on_link_and_include_the_other_node() {
         let path = format!("{LAN_VRRP_PATH} unicast-peer {peer} ip-address");
         pair().with(&line(peer)).assert_errors(&[(&path, reason)]);
     }
-    Site::baseline()
+    TestConfig::baseline()
         .with(&line("192.0.2.9"))
         .assert_errors(&[(LAN_VRRP_PATH, "node b is none of its IPv4 unicast peers")]);
 }
 
 #[test]
 fn accept_mode_must_match_on_both_nodes() {
-    Site::baseline()
+    TestConfig::baseline()
         .with("A device-interface lan vrrp accept-mode false")
         .assert_errors(&[(
             " node b device-interface lan vrrp accept-mode",

@@ -53,7 +53,7 @@ async fn restart_delay_doubles_and_resets_after_a_long_uptime() {
     }
     start_script(&mut daemon, "exec sleep 60");
     tokio::time::sleep(Duration::from_secs(2)).await;
-    daemon.fail("does not answer".to_owned());
+    daemon.kill_and_schedule_restart("does not answer".to_owned());
     assert_eq!((delay_ms(&daemon), daemon.state().failure_count), (250, 5));
 }
 

@@ -1,6 +1,6 @@
 //! Session, packet, peer and route metrics.
 
-use super::{FamilyInfo, MetricInfo, counter, gauge, profile_only_gauge};
+use super::{FamilyInfo, MetricInfo, counter, gauge, gauge_with_opt_in_history};
 
 #[rustfmt::skip]
 pub(super) static THREADS: FamilyInfo = FamilyInfo {
@@ -22,7 +22,7 @@ pub(super) static THREADS: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static INTERNAL_APPLICATION: FamilyInfo = FamilyInfo {
+pub(super) static PROCESSOR_QUEUES: FamilyInfo = FamilyInfo {
     path: "traffic-eng/internal-application",
     title: "Internal Application Traffic Engineering Stats",
     labels: &["internal-application"],
@@ -65,17 +65,17 @@ pub(super) static SESSIONS: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-const BREAKDOWN_METRICS: &[MetricInfo] = &[
+const PER_CATEGORY_SESSION_METRICS: &[MetricInfo] = &[
     gauge("bandwidth", "bit/s", "IP traffic forwarded by this node, both directions."),
-    profile_only_gauge("bandwidth-received", "bit/s", "Bandwidth received."),
-    profile_only_gauge("bandwidth-received-tcp", "bit/s", "TCP bandwidth."),
-    profile_only_gauge("bandwidth-received-udp", "bit/s", "UDP bandwidth."),
-    profile_only_gauge("bandwidth-tcp", "bit/s", "TCP bandwidth, both directions."),
-    profile_only_gauge("bandwidth-transmitted", "bit/s", "Bandwidth transmitted."),
-    profile_only_gauge("bandwidth-transmitted-tcp", "bit/s", "TCP bandwidth."),
-    profile_only_gauge("bandwidth-transmitted-udp", "bit/s", "UDP bandwidth."),
-    profile_only_gauge("bandwidth-udp", "bit/s", "UDP bandwidth, both directions."),
-    profile_only_gauge("packets", "packets/s", "Packet rate, both directions."),
+    gauge_with_opt_in_history("bandwidth-received", "bit/s", "Bandwidth received."),
+    gauge_with_opt_in_history("bandwidth-received-tcp", "bit/s", "TCP bandwidth."),
+    gauge_with_opt_in_history("bandwidth-received-udp", "bit/s", "UDP bandwidth."),
+    gauge_with_opt_in_history("bandwidth-tcp", "bit/s", "TCP bandwidth, both directions."),
+    gauge_with_opt_in_history("bandwidth-transmitted", "bit/s", "Bandwidth transmitted."),
+    gauge_with_opt_in_history("bandwidth-transmitted-tcp", "bit/s", "TCP bandwidth."),
+    gauge_with_opt_in_history("bandwidth-transmitted-udp", "bit/s", "UDP bandwidth."),
+    gauge_with_opt_in_history("bandwidth-udp", "bit/s", "UDP bandwidth, both directions."),
+    gauge_with_opt_in_history("packets", "packets/s", "Packet rate, both directions."),
     gauge("session-arrival-rate", "sessions/s", "Sessions created on this node."),
     gauge("session-count", "sessions", "Sessions in the tables, including replicas."),
     gauge("session-departure-rate", "sessions/s", "Sessions ended on this node."),
@@ -85,39 +85,39 @@ pub(super) static BY_SERVICE: FamilyInfo = FamilyInfo {
     path: "aggregate-session/by-service",
     title: "Aggregate Session Stats by Service",
     labels: &["service"],
-    metrics: BREAKDOWN_METRICS,
+    metrics: PER_CATEGORY_SESSION_METRICS,
 };
 
 pub(super) static BY_TENANT: FamilyInfo = FamilyInfo {
     path: "aggregate-session/by-tenant",
     title: "Aggregate Session Stats by Tenant",
     labels: &["tenant"],
-    metrics: BREAKDOWN_METRICS,
+    metrics: PER_CATEGORY_SESSION_METRICS,
 };
 
 pub(super) static BY_SERVICE_ROUTE: FamilyInfo = FamilyInfo {
     path: "aggregate-session/by-service-route",
     title: "Aggregate Session Stats by Service Route",
     labels: &["service-route"],
-    metrics: BREAKDOWN_METRICS,
+    metrics: PER_CATEGORY_SESSION_METRICS,
 };
 
 pub(super) static BY_DEVICE_INTERFACE: FamilyInfo = FamilyInfo {
     path: "aggregate-session/by-device-interface",
     title: "Aggregate Session Stats by Device Interface",
     labels: &["device-interface"],
-    metrics: BREAKDOWN_METRICS,
+    metrics: PER_CATEGORY_SESSION_METRICS,
 };
 
 pub(super) static BY_NETWORK_INTERFACE: FamilyInfo = FamilyInfo {
     path: "aggregate-session/by-network-interface",
     title: "Aggregate Session Stats by Network Interface",
     labels: &["network-interface"],
-    metrics: BREAKDOWN_METRICS,
+    metrics: PER_CATEGORY_SESSION_METRICS,
 };
 
 #[rustfmt::skip]
-pub(super) static METADATA: FamilyInfo = FamilyInfo {
+pub(super) static SVR_METADATA: FamilyInfo = FamilyInfo {
     path: "metadata",
     title: "Metadata Stats",
     labels: &["peer"],

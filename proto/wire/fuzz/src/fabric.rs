@@ -16,7 +16,11 @@ pub fn run(data: &[u8]) {
 
     // Insert the right cluster ID, or parsing would stop there.
     let mut sample = Vec::new();
-    open.encode_link_sharing(&wire::fabric::LinkSharing::default(), false, &mut sample);
+    open.encode_link_sharing(
+        &wire::fabric::InterfaceSharing::default(),
+        false,
+        &mut sample,
+    );
     let mut bytes = data.to_vec();
     let number = CLUSTER_ID_OFFSET..CLUSTER_ID_OFFSET + 8;
     if let (Some(there), Some(ours)) = (bytes.get_mut(number.clone()), sample.get(number)) {
@@ -33,7 +37,7 @@ pub fn run(data: &[u8]) {
             offload,
             frame,
         } => sender.encode_frame((*reason, *interface), *offload, frame, &mut again),
-        Message::LinkSharing {
+        Message::InterfaceSharing {
             links,
             receives_peer,
         } => sender.encode_link_sharing(links, *receives_peer, &mut again),

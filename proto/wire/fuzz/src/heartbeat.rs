@@ -49,7 +49,7 @@ fn sample_heartbeat() -> HeartbeatFields {
         node: NodeId(1),
         state: PeerState::Backup,
         priority: 100,
-        penalty: 0,
+        priority_penalty: 0,
         switchover_reason: None,
         epoch: Epoch(1),
         interval: Duration::from_millis(1),

@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// Runs the fuzz function `run` on the committed seeds of `target` and on `count` mutations of them. The seeds come
 /// from the crate under test.
-pub fn on_changed_seeds(target: &str, count: usize, run: fn(&[u8])) {
+pub fn run_on_mutated_seeds(target: &str, count: usize, run: fn(&[u8])) {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/seeds");
     let mut seeds: Vec<_> = std::fs::read_dir(directory.join(target))
         .unwrap()

@@ -153,7 +153,7 @@ fn check_http_probe(frame: &[u8], packet: &IpPacket) {
     accepted[l4 + 13] = 0x12;
     let mut page = HttpProbe::new(packet.dst, (packet.src, src_port).into(), "/");
     let mut reply = Vec::new();
-    page.expect_connection(0);
+    page.expect_syn_ack_of_probe(0);
     for frame in [accepted, answer] {
         page.receive(&frame, &mut reply);
         assert!(reply.is_empty() || parse(&reply).is_ok());
@@ -185,7 +185,7 @@ fn check_control_messages(frame: &[u8]) {
         wire::liveness::write(&mut again, MacAddr::BROADCAST, src, message);
         assert_eq!(wire::liveness::parse(&again), Some((src, message)));
     }
-    let hellos = wire::link_hello::Codec::new("site", "pair", wire::PairKey::default());
+    let hellos = wire::link_hello::Codec::new("site", "pair", wire::SharedHmacKey::default());
     if let Some((src, hello)) = hellos.parse(frame) {
         let again = hellos.write(MacAddr::BROADCAST, src, &hello);
         assert_eq!(hellos.parse(&again), Some((src, hello)));

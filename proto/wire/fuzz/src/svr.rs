@@ -9,7 +9,7 @@ pub fn run(data: &[u8]) {
     let Ok(block) = MetadataBlock::read(data) else {
         return;
     };
-    assert!(data.ends_with(block.rest));
+    assert!(data.ends_with(block.following_bytes));
     let key = MetadataKey::new(&[0xa5; 32], [0x5a; 32]);
     assert!(!key.verify(data, None));
     let mut buffer = Vec::new();
@@ -22,9 +22,12 @@ pub fn run(data: &[u8]) {
     let mut clear = Vec::new();
     write(&mut clear, &block.header, &attributes, None).unwrap();
     // Unknown attributes and repeated ones are left out.
-    assert!(clear.len() <= data.len() - block.rest.len());
+    assert!(clear.len() <= data.len() - block.following_bytes.len());
     let again = MetadataBlock::read(&clear).unwrap();
-    assert_eq!((again.header, again.rest), (block.header, &[][..]));
+    assert_eq!(
+        (again.header, again.following_bytes),
+        (block.header, &[][..])
+    );
     assert_eq!(Attributes::read(again.attributes), Ok(attributes));
 
     let mut sealed = Vec::new();

@@ -7,7 +7,7 @@ use types::{MacAddr, Protocol};
 
 use super::OuterHeaders;
 use crate::bfd::{self, HopMode, TTL};
-use crate::bytes::{be16, put16};
+use crate::bytes::{be16, write_be16_at};
 use crate::udp;
 
 /// The addresses and source port of an outgoing BFD control packet.
@@ -35,7 +35,7 @@ pub fn bfd_control(out: &mut Vec<u8>, ends: &BfdEndpoints, control: &ControlPack
 }
 
 fn write_frame(out: &mut Vec<u8>, ends: &BfdEndpoints, control: &ControlPacket) -> Option<()> {
-    let headers = OuterHeaders::control(ends.src, ends.dst, Protocol::UDP, TTL);
+    let headers = OuterHeaders::with_network_control_tos(ends.src, ends.dst, Protocol::UDP, TTL);
     let length = u16::try_from(udp::HEADER_LEN + bfd::PACKET_LEN).ok()?;
     headers.write(length, out)?;
     for word in [ends.src_port, ends.hops.port(), length, 0] {
@@ -46,7 +46,7 @@ fn write_frame(out: &mut Vec<u8>, ends: &BfdEndpoints, control: &ControlPacket) 
     // A UDP checksum of 0 would mean that there is none (RFC 768).
     let at = headers.message_offset() + udp::CHECKSUM_OFFSET;
     if be16(out, at)? == 0 {
-        put16(out, at, 0xffff)?;
+        write_be16_at(out, at, 0xffff)?;
     }
     Some(())
 }
@@ -111,7 +111,7 @@ mod tests {
             };
             let mut frame = Vec::new();
             prop_assert!(bfd_control(&mut frame, &ends, &control));
-            prop_assert_eq!(bfd::parse(&frame), Ok(bfd::ReceivedControl { src, dst, hops, control }));
+            prop_assert_eq!(bfd::parse(&frame), Ok(bfd::ReceivedControlPacket { src, dst, hops, control }));
             // Verify the UDP checksum, as the receiver's kernel would.
             let message = &frame[udp_offset(is_v6)..];
             let sum = crate::checksum::pseudo_header_sum(src, dst, Protocol::UDP, message.len()).unwrap();

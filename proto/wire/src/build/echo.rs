@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use super::DEFAULT_TTL;
-use crate::bytes::{array_at, byte_at, put};
+use crate::bytes::{array_at, byte_at, write_at};
 use crate::checksum::ChecksumDelta;
 use crate::packet::{IpPacket, Payload};
 use crate::rewrite::{self, RewriteError};
@@ -19,7 +19,7 @@ use crate::{ethernet, icmp, ipv4, ipv6};
 /// `UnsupportedPayload` if the packet is not an echo request, is fragmented, or was sent to a multicast or broadcast
 /// address.
 pub fn echo_reply_in_place(frame: &mut [u8], packet: &IpPacket) -> Result<(), RewriteError> {
-    let unicast = !packet.dst_mac.is_group() && !packet.dst.is_multicast();
+    let unicast = !packet.dst_mac.is_multicast_or_broadcast() && !packet.dst.is_multicast();
     let answerable = matches!(packet.payload, Payload::Echo { request: true, .. });
     if !answerable || !unicast || packet.fragment.is_some() {
         return Err(RewriteError::UnsupportedPayload);
@@ -37,7 +37,7 @@ fn rewrite_to_reply(frame: &mut [u8], packet: &IpPacket) -> Option<()> {
         }
         IpAddr::V6(_) => {
             swap_addresses::<16>(frame, l3 + ipv6::offset::SOURCE)?;
-            put(frame, l3 + ipv6::offset::HOP_LIMIT, [DEFAULT_TTL])?;
+            write_at(frame, l3 + ipv6::offset::HOP_LIMIT, [DEFAULT_TTL])?;
             (icmp::v6::ECHO_REPLY, icmp::v6::ECHO_REQUEST)
         }
     };
@@ -49,13 +49,13 @@ fn rewrite_to_reply(frame: &mut [u8], packet: &IpPacket) -> Option<()> {
         u16::from_be_bytes([old_kind, code]),
         u16::from_be_bytes([kind, code]),
     );
-    put(message, 0, [kind])?;
+    write_at(message, 0, [kind])?;
     icmp::update_checksum(message, change)
 }
 
 /// Swaps the `N`-byte source address at offset `at` with the destination address that follows it.
 fn swap_addresses<const N: usize>(frame: &mut [u8], at: usize) -> Option<()> {
     let (src, dst) = (array_at::<N>(frame, at)?, array_at::<N>(frame, at + N)?);
-    put(frame, at, dst)?;
-    put(frame, at + N, src)
+    write_at(frame, at, dst)?;
+    write_at(frame, at + N, src)
 }

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use crate::bytes::{array_at, be16, put16};
+use crate::bytes::{array_at, be16, write_be16_at};
 use crate::checksum::Sum;
 use crate::ipv4;
 use crate::packet::IpPacket;
@@ -102,12 +102,12 @@ impl HeaderTemplate {
         out.clear();
         out.extend_from_slice(self.bytes.get(..self.len)?);
         let header = out.get_mut(self.ip_offset..)?;
-        put16(header, 2, u16::try_from(header.len() + data.len()).ok()?)?;
+        write_be16_at(header, 2, u16::try_from(header.len() + data.len()).ok()?)?;
         let more = u16::from(more || self.has_more_fragments) * MORE_FRAGMENTS;
-        put16(header, 6, u16::try_from(self.offset / 8).ok()? | more)?;
-        put16(header, ipv4::offset::CHECKSUM, 0)?;
+        write_be16_at(header, 6, u16::try_from(self.offset / 8).ok()? | more)?;
+        write_be16_at(header, ipv4::offset::CHECKSUM, 0)?;
         let checksum = Sum::new().add_bytes(header).checksum();
-        put16(header, ipv4::offset::CHECKSUM, checksum)?;
+        write_be16_at(header, ipv4::offset::CHECKSUM, checksum)?;
         out.extend_from_slice(data);
         Some(())
     }

@@ -17,7 +17,7 @@ const MAX_MESSAGE_LEN_V6: usize = 1280 - ipv6::HEADER_LEN;
 
 /// Why a packet is never answered with an ICMP error (RFC 1812 §4.3.2.7, RFC 4443 §2.4 e).
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-pub enum NoErrorReason {
+pub enum IcmpSuppressionReason {
     /// The packet is itself an ICMP error; answering it could cause a loop.
     #[error("the packet is itself an ICMP error")]
     IsIcmpError,
@@ -36,25 +36,25 @@ pub enum NoErrorReason {
 }
 
 /// Whether `packet`, parsed from `frame`, may be answered with an ICMP error.
-pub fn icmp_error_allowed(frame: &[u8], packet: &IpPacket) -> Result<(), NoErrorReason> {
-    let to_group = packet.dst_mac.is_group()
+pub fn icmp_error_allowed(frame: &[u8], packet: &IpPacket) -> Result<(), IcmpSuppressionReason> {
+    let to_group = packet.dst_mac.is_multicast_or_broadcast()
         || packet.dst.is_multicast()
         || packet.dst == IpAddr::V4(Ipv4Addr::BROADCAST);
     if to_group {
-        return Err(NoErrorReason::GroupDestination);
+        return Err(IcmpSuppressionReason::GroupDestination);
     }
     if packet.is_later_fragment() {
-        return Err(NoErrorReason::LaterFragment);
+        return Err(IcmpSuppressionReason::LaterFragment);
     }
-    if !is_single_host(packet.src) {
-        return Err(NoErrorReason::InvalidSource);
+    if !is_unicast_host(packet.src) {
+        return Err(IcmpSuppressionReason::InvalidSource);
     }
     match (packet.protocol, packet.src) {
         (Protocol::ICMP, IpAddr::V4(_)) | (Protocol::ICMPV6, IpAddr::V6(_)) => {
             // Without a type byte, assume that it is an error.
-            let kind = byte_at(packet.l4(frame), 0).ok_or(NoErrorReason::IsIcmpError)?;
+            let kind = byte_at(packet.l4(frame), 0).ok_or(IcmpSuppressionReason::IsIcmpError)?;
             if icmp::is_error(packet.src, kind) {
-                return Err(NoErrorReason::IsIcmpError);
+                return Err(IcmpSuppressionReason::IsIcmpError);
             }
             Ok(())
         }
@@ -62,7 +62,7 @@ pub fn icmp_error_allowed(frame: &[u8], packet: &IpPacket) -> Result<(), NoError
     }
 }
 
-fn is_single_host(address: IpAddr) -> bool {
+fn is_unicast_host(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => {
             let [first, ..] = address.octets();
@@ -86,7 +86,7 @@ pub fn icmp_error(
     packet: &IpPacket,
     cause: ErrorCause,
     source: IpAddr,
-) -> Result<(), NoErrorReason> {
+) -> Result<(), IcmpSuppressionReason> {
     out.clear();
     icmp_error_allowed(frame, packet)?;
     let (protocol, limit, (kind, code, rest)) = match packet.src {
@@ -94,7 +94,7 @@ pub fn icmp_error(
         IpAddr::V6(_) => (Protocol::ICMPV6, MAX_MESSAGE_LEN_V6, cause.to_v6()),
     };
     let (from, to) = ((packet.dst_mac, source), (packet.src_mac, packet.src));
-    let headers = OuterHeaders::control(from, to, protocol, DEFAULT_TTL);
+    let headers = OuterHeaders::with_network_control_tos(from, to, protocol, DEFAULT_TTL);
     let whole = frame
         .get(packet.layout.l3..packet.layout.end)
         .unwrap_or(&[]);
@@ -106,5 +106,5 @@ pub fn icmp_error(
         out.extend_from_slice(quoted);
         headers.write_checksum(icmp::CHECKSUM_OFFSET, out)
     };
-    write().ok_or(NoErrorReason::FamilyMismatch)
+    write().ok_or(IcmpSuppressionReason::FamilyMismatch)
 }

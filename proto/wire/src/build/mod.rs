@@ -17,7 +17,7 @@ use std::net::IpAddr;
 
 use types::{MacAddr, Protocol};
 
-use crate::checksum::initial_sum;
+use crate::checksum::pseudo_header_sum_if_required;
 use crate::ethernet::{self, EtherType};
 use crate::{ipv4, ipv6};
 
@@ -26,15 +26,15 @@ pub use arp::{arp_reply, arp_request, gratuitous_arp, unicast_arp_request};
 pub use bfd::{BfdEndpoints, bfd_control};
 pub use echo::echo_reply_in_place;
 pub use fragments::{FragmentError, fragment_ipv4};
-pub use icmp_error::{NoErrorReason, icmp_error, icmp_error_allowed};
-pub(crate) use ndp::duplicate_probe;
+pub use icmp_error::{IcmpSuppressionReason, icmp_error, icmp_error_allowed};
+pub(crate) use ndp::duplicate_address_probe;
 pub use ndp::{
     neighbor_advertisement, neighbor_solicitation, neighbor_solicitation_to, unsolicited_na,
 };
-pub use ping::{PingOptions, echo_request, echo_request_with};
+pub use ping::{PingOptions, echo_request, echo_request_with_options};
 pub use rebuild::{FrameParts, TcpHeaderSource, rebuild_frame};
 pub use router_advertisement::{PrefixInformation, RouterAdvertisement, router_advertisement};
-pub(crate) use tcp::tcp_request;
+pub(crate) use tcp::tcp_handshake_ack_with_data;
 pub use tcp::{tcp_reset, tcp_syn};
 pub use udp::udp_v4;
 pub use vrrp::{TooManyAddresses, vrrp_advertisement_v4, vrrp_advertisement_v6, vrrp_unicast};
@@ -42,7 +42,7 @@ pub use vrrp::{TooManyAddresses, vrrp_advertisement_v4, vrrp_advertisement_v6, v
 /// The TTL of locally originated packets: the common default for hosts (RFC 1812 §5.3.1).
 const DEFAULT_TTL: u8 = 64;
 /// The type of service Internetwork Control, for ICMP errors and routing protocols (RFC 1812 §4.3.2.5).
-const TOS_CONTROL: u8 = 0xc0;
+const TOS_NETWORK_CONTROL: u8 = 0xc0;
 
 /// The Ethernet and IP header fields of a locally originated packet.
 struct OuterHeaders {
@@ -73,15 +73,15 @@ impl OuterHeaders {
         }
     }
 
-    /// Headers with the type of service [`TOS_CONTROL`].
-    const fn control(
+    /// Headers with the type of service [`TOS_NETWORK_CONTROL`].
+    const fn with_network_control_tos(
         from: (MacAddr, IpAddr),
         to: (MacAddr, IpAddr),
         protocol: Protocol,
         ttl: u8,
     ) -> Self {
         Self {
-            tos: TOS_CONTROL,
+            tos: TOS_NETWORK_CONTROL,
             ttl,
             ..Self::new(from, to, protocol)
         }
@@ -138,8 +138,9 @@ impl OuterHeaders {
     /// Computes the transport checksum and writes it at offset `at` of the message, where the field must be zero.
     fn write_checksum(&self, at: usize, out: &mut [u8]) -> Option<()> {
         let message = out.get_mut(self.message_offset()..)?;
-        let start = initial_sum(self.src, self.dst, self.protocol, message.len())?;
+        let start =
+            pseudo_header_sum_if_required(self.src, self.dst, self.protocol, message.len())?;
         let checksum = start.add_bytes(message).checksum();
-        crate::bytes::put16(message, at, checksum)
+        crate::bytes::write_be16_at(message, at, checksum)
     }
 }

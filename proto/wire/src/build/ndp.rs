@@ -26,7 +26,12 @@ pub fn neighbor_solicitation_to(out: &mut Vec<u8>, sender: HostAddresses, neighb
 }
 
 /// Builds a duplicate address probe for `target` in a broadcast frame. The nonce has 6 or 14 bytes (RFC 7527 §4.1).
-pub(crate) fn duplicate_probe(out: &mut Vec<u8>, mac: MacAddr, target: Ipv6Addr, nonce: &[u8]) {
+pub(crate) fn duplicate_address_probe(
+    out: &mut Vec<u8>,
+    mac: MacAddr,
+    target: Ipv6Addr,
+    nonce: &[u8],
+) {
     let ip = Ipv6Addr::UNSPECIFIED;
     let to = HostAddresses {
         mac: MacAddr::BROADCAST,
@@ -88,7 +93,7 @@ fn write_advertisement(out: &mut Vec<u8>, owner: HostAddresses, to: HostAddresse
 /// The headers of a Neighbor Discovery message. Hop limit 255 proves that it was not routed (RFC 4861 §7.1).
 pub(super) fn outer_headers(from: HostAddresses, to: HostAddresses) -> OuterHeaders {
     let (from, to) = ((from.mac, from.ip.into()), (to.mac, to.ip.into()));
-    OuterHeaders::control(from, to, Protocol::ICMPV6, 255)
+    OuterHeaders::with_network_control_tos(from, to, Protocol::ICMPV6, 255)
 }
 
 struct NeighborMessage<'a> {

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use types::{MacAddr, Protocol};
 
 use super::{DEFAULT_TTL, OuterHeaders};
-use crate::bytes::put16;
+use crate::bytes::write_be16_at;
 use crate::checksum::Sum;
 use crate::{ethernet, icmp, ipv4};
 
@@ -37,12 +37,12 @@ pub fn echo_request(
         payload_len: 0,
         dont_fragment: true,
     };
-    echo_request_with(out, from, to, id_and_sequence, options)
+    echo_request_with_options(out, from, to, id_and_sequence, options)
 }
 
 /// Writes an ICMP echo request with the TTL, payload length and DF bit in `options`. `None` if the addresses are of
 /// different families or the payload is too long.
-pub fn echo_request_with(
+pub fn echo_request_with_options(
     out: &mut Vec<u8>,
     from: (MacAddr, IpAddr),
     to: (MacAddr, IpAddr),
@@ -60,12 +60,12 @@ pub fn echo_request_with(
     headers.write(options.payload_len.checked_add(8)?, out)?;
     if to.1.is_ipv4() {
         let header = out.get_mut(ethernet::HEADER_LEN..)?;
-        put16(header, IPV4_ID_OFFSET, sequence)?;
+        write_be16_at(header, IPV4_ID_OFFSET, sequence)?;
         let flags = u16::from(options.dont_fragment) * DONT_FRAGMENT;
-        put16(header, IPV4_FLAGS_OFFSET, flags)?;
-        put16(header, ipv4::offset::CHECKSUM, 0)?;
+        write_be16_at(header, IPV4_FLAGS_OFFSET, flags)?;
+        write_be16_at(header, ipv4::offset::CHECKSUM, 0)?;
         let checksum = Sum::new().add_bytes(header).checksum();
-        put16(header, ipv4::offset::CHECKSUM, checksum)?;
+        write_be16_at(header, ipv4::offset::CHECKSUM, checksum)?;
     }
     out.extend([kind, 0, 0, 0]);
     out.extend(id.to_be_bytes());

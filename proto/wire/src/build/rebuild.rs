@@ -3,8 +3,8 @@
 use types::{FlowKey, MacAddr, Protocol};
 
 use super::OuterHeaders;
-use crate::bytes::{be16, be32, byte_at, put, put16};
-use crate::svr::TcpNumbers;
+use crate::bytes::{be16, be32, byte_at, write_at, write_be16_at};
+use crate::svr::TcpSeqAck;
 use crate::tcp::{self, TcpFlags};
 use crate::{icmp, udp};
 
@@ -22,7 +22,7 @@ pub struct FrameParts<'a> {
     /// TTL or hop limit.
     pub ttl: u8,
     /// The origin of the TCP header fields other than the ports; unused for other protocols.
-    pub segment: TcpHeaderSource<'a>,
+    pub tcp_header: TcpHeaderSource<'a>,
     /// The TCP or UDP payload, or a whole ICMP echo message, whose identifier is replaced from `key`.
     pub data: &'a [u8],
 }
@@ -31,7 +31,7 @@ pub struct FrameParts<'a> {
 #[derive(Clone, Copy, Debug)]
 pub enum TcpHeaderSource<'a> {
     /// A header that the router originates, with sequence numbers that a firewall on the path has already seen.
-    Generated(TcpNumbers),
+    Generated(TcpSeqAck),
     /// The header of an original TCP segment, whose data is sent whole or split over several frames.
     Original {
         /// The original TCP header, with its options.
@@ -55,7 +55,7 @@ pub fn rebuild_frame(out: &mut Vec<u8>, parts: &FrameParts<'_>) -> Option<()> {
         tos: parts.tos,
         ttl: parts.ttl,
     };
-    let header_len = match (key.protocol, parts.segment) {
+    let header_len = match (key.protocol, parts.tcp_header) {
         (Protocol::TCP, TcpHeaderSource::Generated(_)) => tcp::HEADER_LEN,
         (Protocol::TCP, TcpHeaderSource::Original { header, .. }) => header.len(),
         (Protocol::UDP, _) => udp::HEADER_LEN,
@@ -68,7 +68,7 @@ pub fn rebuild_frame(out: &mut Vec<u8>, parts: &FrameParts<'_>) -> Option<()> {
     let checksum = match key.protocol {
         Protocol::TCP => {
             out.extend(port_pair.into_iter().flat_map(u16::to_be_bytes));
-            write_tcp_header(out, at, parts.segment)?;
+            write_tcp_header(out, at, parts.tcp_header)?;
             tcp::CHECKSUM_OFFSET
         }
         Protocol::UDP => {
@@ -82,13 +82,13 @@ pub fn rebuild_frame(out: &mut Vec<u8>, parts: &FrameParts<'_>) -> Option<()> {
     out.extend(data);
     if key.protocol.is_icmp() {
         let id = key.src.port | key.dst.port;
-        put16(out, at + icmp::IDENTIFIER_OFFSET, id)?;
+        write_be16_at(out, at + icmp::IDENTIFIER_OFFSET, id)?;
     }
-    put16(out, at + checksum, 0)?;
+    write_be16_at(out, at + checksum, 0)?;
     headers.write_checksum(checksum, out)?;
     // A UDP checksum of 0 would mean that there is none (RFC 768).
     if key.protocol == Protocol::UDP && be16(out, at + checksum)? == 0 {
-        put16(out, at + checksum, 0xffff)?;
+        write_be16_at(out, at + checksum, 0xffff)?;
     }
     Some(())
 }
@@ -99,7 +99,7 @@ fn write_tcp_header(out: &mut Vec<u8>, at: usize, segment: TcpHeaderSource<'_>) 
     const FLAGS_OFFSET: usize = 13;
     const CWR: u8 = 0x80;
     match segment {
-        TcpHeaderSource::Generated(TcpNumbers { seq, ack }) => {
+        TcpHeaderSource::Generated(TcpSeqAck { seq, ack }) => {
             out.extend([seq, ack].into_iter().flat_map(u32::to_be_bytes));
             let flags = TcpFlags::ACK.with(TcpFlags::PSH);
             out.extend([5 << 4, flags.0, 0xff, 0xff, 0, 0, 0, 0]);
@@ -121,8 +121,8 @@ fn write_tcp_header(out: &mut Vec<u8>, at: usize, segment: TcpHeaderSource<'_>) 
             if !is_last {
                 flags &= !TcpFlags::FIN.with(TcpFlags::PSH).0;
             }
-            put(out, at + SEQ_OFFSET, seq.to_be_bytes())?;
-            put(out, at + FLAGS_OFFSET, [flags])
+            write_at(out, at + SEQ_OFFSET, seq.to_be_bytes())?;
+            write_at(out, at + FLAGS_OFFSET, [flags])
         }
     }
 }

@@ -32,7 +32,7 @@ fn write_reset(out: &mut Vec<u8>, packet: &IpPacket) -> Option<()> {
     else {
         return None;
     };
-    let to_group = packet.dst_mac.is_group() || packet.dst.is_multicast();
+    let to_group = packet.dst_mac.is_multicast_or_broadcast() || packet.dst.is_multicast();
     if flags.rst() || to_group || packet.fragment.is_some() {
         return None;
     }
@@ -49,7 +49,11 @@ fn write_reset(out: &mut Vec<u8>, packet: &IpPacket) -> Option<()> {
 }
 
 /// Writes the ACK that completes the handshake after the SYN-ACK `accepted`, with `data` as its payload.
-pub(crate) fn tcp_request(out: &mut Vec<u8>, accepted: &IpPacket, data: &[u8]) -> Option<()> {
+pub(crate) fn tcp_handshake_ack_with_data(
+    out: &mut Vec<u8>,
+    accepted: &IpPacket,
+    data: &[u8],
+) -> Option<()> {
     let Payload::Tcp {
         src_port,
         dst_port,

@@ -15,7 +15,7 @@ pub fn udp_v4(
     payload: &[u8],
 ) -> Option<()> {
     let (from, to) = ((src_mac, (*src.ip()).into()), (dst_mac, (*dst.ip()).into()));
-    let headers = OuterHeaders::control(from, to, Protocol::UDP, DEFAULT_TTL);
+    let headers = OuterHeaders::with_network_control_tos(from, to, Protocol::UDP, DEFAULT_TTL);
     let length = u16::try_from(udp::HEADER_LEN + payload.len()).ok()?;
     headers.write(length, out)?;
     let words = [src.port(), dst.port(), length, 0];

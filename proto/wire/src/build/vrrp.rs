@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use types::{MacAddr, Protocol};
 
 use super::OuterHeaders;
-use crate::bytes::put16;
+use crate::bytes::write_be16_at;
 use crate::checksum::Sum;
 use crate::packet::{self, Frame, Payload};
 use crate::vrrp::{
@@ -30,7 +30,7 @@ pub fn vrrp_advertisement_v4(
 ) -> Result<(), TooManyAddresses> {
     let from = (MacAddr::virtual_v4(header.vrid), IpAddr::V4(src));
     let to = (MacAddr::multicast_v4(GROUP_V4), IpAddr::V4(GROUP_V4));
-    let headers = OuterHeaders::control(from, to, Protocol::VRRP, TTL);
+    let headers = OuterHeaders::with_network_control_tos(from, to, Protocol::VRRP, TTL);
     let octets = addresses.iter().map(Ipv4Addr::octets);
     write_frame(out, &headers, header, octets, form)
 }
@@ -48,7 +48,7 @@ pub fn vrrp_advertisement_v6(
 ) -> Result<(), TooManyAddresses> {
     let from = (MacAddr::virtual_v6(header.vrid), IpAddr::V6(src));
     let to = (MacAddr::multicast_v6(GROUP_V6), IpAddr::V6(GROUP_V6));
-    let headers = OuterHeaders::control(from, to, Protocol::VRRP, TTL);
+    let headers = OuterHeaders::with_network_control_tos(from, to, Protocol::VRRP, TTL);
     let octets = addresses.iter().map(Ipv6Addr::octets);
     write_frame(out, &headers, header, octets, ChecksumForm::PseudoHeader)
 }
@@ -67,10 +67,10 @@ pub fn vrrp_unicast(
     let message = advertisement.get(packet.layout.l4..packet.layout.end);
     let message = message.filter(|_| packet.payload == Payload::Vrrp)?;
     let from = (packet.src_mac, packet.src);
-    let headers = OuterHeaders::control(from, (dst_mac, dst), Protocol::VRRP, TTL);
+    let headers = OuterHeaders::with_network_control_tos(from, (dst_mac, dst), Protocol::VRRP, TTL);
     headers.write(u16::try_from(message.len()).ok()?, out)?;
     out.extend_from_slice(message);
-    put16(out, headers.message_offset() + CHECKSUM_OFFSET, 0)?;
+    write_be16_at(out, headers.message_offset() + CHECKSUM_OFFSET, 0)?;
     write_checksum(&headers, form, out)
 }
 
@@ -81,7 +81,7 @@ fn write_checksum(headers: &OuterHeaders, form: ChecksumForm, out: &mut [u8]) ->
     }
     let message = out.get_mut(headers.message_offset()..)?;
     let checksum = Sum::new().add_bytes(message).checksum();
-    put16(message, CHECKSUM_OFFSET, checksum)
+    write_be16_at(message, CHECKSUM_OFFSET, checksum)
 }
 
 fn write_frame<const N: usize>(

@@ -6,7 +6,7 @@ use ipnet::IpNet;
 
 use super::netlink as nl;
 use super::{Hop, Message, NextHopObject, Protocol, RouteTarget};
-use crate::bytes::{append_ip, put};
+use crate::bytes::{append_ip, write_at};
 
 /// `NLM_F_REQUEST | NLM_F_REPLACE | NLM_F_CREATE`, with which the kernel would also accept the message.
 const NLMSG_FLAGS: u16 = 0x501;
@@ -38,10 +38,10 @@ pub fn write<'a>(out: &'a mut Vec<u8>, message: &Message) -> &'a [u8] {
     };
     let whole = length_since(out, frame);
     let inner = u32::from(length_since(out, start));
-    put(out, frame + 2, whole.to_be_bytes());
-    put(out, start, inner.to_ne_bytes());
-    put(out, start + 4, kind.to_ne_bytes());
-    put(out, start + 6, NLMSG_FLAGS.to_ne_bytes());
+    write_at(out, frame + 2, whole.to_be_bytes());
+    write_at(out, start, inner.to_ne_bytes());
+    write_at(out, start + 4, kind.to_ne_bytes());
+    write_at(out, start + 6, NLMSG_FLAGS.to_ne_bytes());
     out.get(start..).unwrap_or_default()
 }
 
@@ -76,7 +76,7 @@ fn write_next_hop(out: &mut Vec<u8>, hop: &Hop) {
     out.extend(hop.ifindex.to_ne_bytes());
     write_address(out, nl::RTA_GATEWAY, hop.gateway);
     let length = length_since(out, start);
-    put(out, start, length.to_ne_bytes());
+    write_at(out, start, length.to_ne_bytes());
 }
 
 fn write_next_hop_object(out: &mut Vec<u8>, id: u32, object: Option<&NextHopObject>) {
@@ -116,7 +116,7 @@ fn write_attr(out: &mut Vec<u8>, kind: u16, value: impl FnOnce(&mut Vec<u8>)) {
     out.extend(kind.to_ne_bytes());
     value(out);
     let length = length_since(out, start);
-    put(out, start, length.to_ne_bytes());
+    write_at(out, start, length.to_ne_bytes());
 }
 
 fn length_since(out: &[u8], start: usize) -> u16 {

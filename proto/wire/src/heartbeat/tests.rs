@@ -13,7 +13,7 @@ fn zero_priority_penalty_is_omitted_from_the_heartbeat() {
     let (mut whole, mut handicapped) = (Vec::new(), Vec::new());
     codec.encode(&sample_heartbeat(), &mut whole);
     let lost = HeartbeatFields {
-        penalty: 0x0132,
+        priority_penalty: 0x0132,
         ..sample_heartbeat()
     };
     codec.encode(&lost, &mut handicapped);
@@ -56,7 +56,7 @@ fn sample_heartbeat() -> HeartbeatFields {
         node: NodeId(1),
         state: PeerState::Active,
         priority: 200,
-        penalty: 0,
+        priority_penalty: 0,
         switchover_reason: None,
         epoch: Epoch(0x0301),
         interval: Duration::from_millis(5),
@@ -96,24 +96,26 @@ fn any_heartbeat() -> impl Strategy<Value = HeartbeatFields> {
         (1..=u64::MAX, any::<u64>(), any::<u64>(), echo, sources),
         (any::<u16>(), any_switchover_reason()),
     )
-        .prop_map(|(who, run, (penalty, switchover_reason))| HeartbeatFields {
-            node: NodeId(who.0),
-            state: who.1,
-            priority: who.2,
-            penalty,
-            switchover_reason,
-            epoch: Epoch(who.3),
-            interval: Duration::from_micros(who.4.into()),
-            incarnation: run.0,
-            sequence: run.1,
-            sent_at_ns: run.2,
-            echo: run.3.map(|(incarnation, sent_at_ns, held_ns)| Echo {
-                incarnation,
-                sent_at_ns,
-                held_ns,
-            }),
-            vrrp_sources: run.4,
-        })
+        .prop_map(
+            |(who, run, (priority_penalty, switchover_reason))| HeartbeatFields {
+                node: NodeId(who.0),
+                state: who.1,
+                priority: who.2,
+                priority_penalty,
+                switchover_reason,
+                epoch: Epoch(who.3),
+                interval: Duration::from_micros(who.4.into()),
+                incarnation: run.0,
+                sequence: run.1,
+                sent_at_ns: run.2,
+                echo: run.3.map(|(incarnation, sent_at_ns, echo_delay_ns)| Echo {
+                    incarnation,
+                    sent_at_ns,
+                    echo_delay_ns,
+                }),
+                vrrp_sources: run.4,
+            },
+        )
 }
 
 proptest! {
@@ -151,7 +153,7 @@ proptest! {
 fn unknown_extensions_are_skipped() {
     let codec = Codec::new("c", "g", None);
     let sent = HeartbeatFields {
-        penalty: 0,
+        priority_penalty: 0,
         switchover_reason: None,
         ..sample_heartbeat()
     };

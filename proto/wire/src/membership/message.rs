@@ -72,7 +72,7 @@ impl RecordKind {
 }
 
 /// Whether `packet`, parsed from `frame`, is an IGMP or MLD query, report or leave message.
-pub fn is_message(frame: &[u8], packet: &IpPacket) -> bool {
+pub fn is_igmp_or_mld(frame: &[u8], packet: &IpPacket) -> bool {
     matches!(
         (packet.src, packet.protocol, byte_at(packet.l4(frame), 0)),
         (
@@ -90,7 +90,7 @@ pub fn is_message(frame: &[u8], packet: &IpPacket) -> bool {
 impl Message {
     /// Verifies the TTL and checksum of `packet`, and parses its IGMP or MLD message.
     pub fn parse(frame: &[u8], packet: &IpPacket) -> Result<Self, DropReason> {
-        if !is_message(frame, packet) || packet.ttl != 1 || packet.fragment.is_some() {
+        if !is_igmp_or_mld(frame, packet) || packet.ttl != 1 || packet.fragment.is_some() {
             return Err(DropReason::Malformed);
         }
         let is_intact = match packet.src {
@@ -192,11 +192,11 @@ impl MessageBuilder {
     ) -> Vec<u8> {
         let [high, low] = saturating_be16(max_response.as_millis());
         let [_, tenths] = saturating_be16(max_response.as_millis() / 100);
-        let (head, mut body) = self.by_family(
+        let (head, mut body) = self.select_igmp_or_mld(
             ([IGMP_QUERY, tenths], Vec::new()),
             ([MLD_QUERY, 0], vec![high, low, 0, 0]),
         );
-        body.extend(group.map_or_else(|| vec![0; self.by_family(4, 16)], ip_octets));
+        body.extend(group.map_or_else(|| vec![0; self.select_igmp_or_mld(4, 16)], ip_octets));
         if let Some(interval) = interval {
             let code = (0..u8::MAX)
                 .find(|it| decode_interval(*it) >= interval)
@@ -216,27 +216,31 @@ impl MessageBuilder {
             body.extend(ip_octets(record.group));
             body.extend(record.sources.iter().copied().flat_map(ip_octets));
         }
-        let kind = self.by_family(IGMP_V3_REPORT, MLD_V2_REPORT);
+        let kind = self.select_igmp_or_mld(IGMP_V3_REPORT, MLD_V2_REPORT);
         self.build_frame(self.link_local_group(22), [kind, 0], &body)
     }
 
     /// Builds a report or a leave in IGMP version 2 or MLD version 1.
     pub fn legacy_report(self, group: IpAddr, is_member: bool) -> Vec<u8> {
-        let body = [vec![0; self.by_family(0, 4)], ip_octets(group)].concat();
+        let body = [vec![0; self.select_igmp_or_mld(0, 4)], ip_octets(group)].concat();
         if is_member {
-            self.build_frame(group, [self.by_family(IGMP_REPORT, MLD_REPORT), 0], &body)
+            self.build_frame(
+                group,
+                [self.select_igmp_or_mld(IGMP_REPORT, MLD_REPORT), 0],
+                &body,
+            )
         } else {
-            let kind = self.by_family(IGMP_LEAVE, MLD_DONE);
+            let kind = self.select_igmp_or_mld(IGMP_LEAVE, MLD_DONE);
             self.build_frame(self.link_local_group(2), [kind, 0], &body)
         }
     }
 
-    fn by_family<T>(self, igmp: T, mld: T) -> T {
+    fn select_igmp_or_mld<T>(self, igmp: T, mld: T) -> T {
         if self.ip.is_ipv4() { igmp } else { mld }
     }
 
     fn link_local_group(self, number: u8) -> IpAddr {
-        self.by_family(
+        self.select_igmp_or_mld(
             Ipv4Addr::new(224, 0, 0, number).into(),
             Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, number.into()).into(),
         )

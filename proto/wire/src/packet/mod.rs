@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use types::{Endpoint, FlowKey, MacAddr, Protocol};
 
 use crate::bytes::be16;
-use crate::checksum::initial_sum;
+use crate::checksum::pseudo_header_sum_if_required;
 pub use crate::ipv6::Fragment;
 use crate::tcp::TcpFlags;
 use crate::{arp, icmp, ndp, udp};
@@ -205,7 +205,12 @@ impl IpPacket {
         if self.protocol == Protocol::UDP && be16(header, udp::CHECKSUM_OFFSET) == Some(0) {
             return self.src.is_ipv4();
         }
-        let start = initial_sum(self.src, self.dst, self.protocol, header.len() + data.len());
+        let start = pseudo_header_sum_if_required(
+            self.src,
+            self.dst,
+            self.protocol,
+            header.len() + data.len(),
+        );
         start.is_some_and(|sum| sum.add_bytes(header).add_bytes(data).is_intact())
     }
 

@@ -233,7 +233,12 @@ impl TransportBytes<'_> {
     }
 
     fn verify_checksum(&self) -> Result<(), DropReason> {
-        let start = checksum::initial_sum(self.src, self.dst, self.protocol, self.message.len());
+        let start = checksum::pseudo_header_sum_if_required(
+            self.src,
+            self.dst,
+            self.protocol,
+            self.message.len(),
+        );
         match start {
             Some(sum) if sum.add_bytes(self.message).is_intact() => Ok(()),
             Some(_) | None => Err(DropReason::BadChecksum),

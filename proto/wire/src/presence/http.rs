@@ -9,7 +9,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use super::{is_probe_reply, port_and_sequence};
+use super::{is_probe_reply, tcp_probe_source_port_and_isn};
 use crate::build;
 use crate::packet::{self, Frame, IpPacket, Payload};
 
@@ -51,8 +51,8 @@ impl HttpProbe {
     }
 
     /// Makes the HTTP probe accept only the SYN-ACK for the TCP probe with this `number`.
-    pub fn expect_connection(&mut self, number: u64) {
-        let (port, sequence) = port_and_sequence(number);
+    pub fn expect_syn_ack_of_probe(&mut self, number: u64) {
+        let (port, sequence) = tcp_probe_source_port_and_isn(number);
         self.expected_syn_ack = Some((port, sequence.wrapping_add(1)));
     }
 
@@ -81,7 +81,7 @@ impl HttpProbe {
         match &mut self.connection {
             None if flags.syn() && self.expected_syn_ack == Some((dst_port, ack)) => {
                 self.expected_syn_ack = None;
-                build::tcp_request(reply, &packet, self.request.as_bytes())?;
+                build::tcp_handshake_ack_with_data(reply, &packet, self.request.as_bytes())?;
                 self.connection = Some(Connection {
                     port: dst_port,
                     response_seq: seq.wrapping_add(1),
@@ -200,10 +200,10 @@ mod tests {
         let mut accepted = server_segment(u32::MAX, b"");
         accepted[FLAGS_OFFSET] |= TcpFlags::SYN.0;
         // Probe 65 has the same source port, but another sequence number.
-        page.expect_connection(65);
+        page.expect_syn_ack_of_probe(65);
         page.receive(&accepted, &mut reply);
         assert_eq!(reply[FLAGS_OFFSET], TcpFlags::RST.0);
-        page.expect_connection(1);
+        page.expect_syn_ack_of_probe(1);
         assert_eq!(page.receive(&accepted, &mut reply), None);
         (page, reply)
     }
@@ -215,7 +215,7 @@ mod tests {
         let Ok(Frame::Ip(request)) = packet::parse(&frame) else {
             panic!("{frame:02x?}");
         };
-        build::tcp_request(&mut frame, &request, data).unwrap();
+        build::tcp_handshake_ack_with_data(&mut frame, &request, data).unwrap();
         frame[SEQ_OFFSET..][..4].copy_from_slice(&seq.to_be_bytes());
         frame
     }

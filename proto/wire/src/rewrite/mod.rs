@@ -11,8 +11,8 @@ use std::net::IpAddr;
 
 use types::{DropReason, Endpoint, MacAddr, Protocol};
 
-use crate::bytes::{be16, byte_at, put, put16};
-use crate::checksum::{ChecksumDelta, initial_sum};
+use crate::bytes::{be16, byte_at, write_at, write_be16_at};
+use crate::checksum::{ChecksumDelta, pseudo_header_sum_if_required};
 use crate::packet::{IpPacket, Layout, Payload};
 use crate::{icmp, ipv4, ipv6, tcp, udp};
 pub use icmp_error::translate_icmp_error;
@@ -140,7 +140,7 @@ pub fn decrement_ttl(frame: &mut [u8], packet: &IpPacket) -> Result<(), DropReas
     }
     let changed = match packet.src {
         IpAddr::V4(_) => network::set_ttl(frame, l3, ttl - 1),
-        IpAddr::V6(_) => put(frame, at, [ttl - 1]),
+        IpAddr::V6(_) => write_at(frame, at, [ttl - 1]),
     };
     changed.ok_or(DropReason::Malformed)
 }
@@ -192,13 +192,13 @@ fn recompute_checksum(frame: &mut [u8], packet: &IpPacket, at: usize) -> Option<
         message.len()
     };
     let message = message.get_mut(..length)?;
-    put16(message, at, 0)?;
-    let start = initial_sum(packet.src, packet.dst, packet.protocol, length)?;
+    write_be16_at(message, at, 0)?;
+    let start = pseudo_header_sum_if_required(packet.src, packet.dst, packet.protocol, length)?;
     let checksum = match (start.add_bytes(message).checksum(), packet.protocol) {
         (0, Protocol::UDP) => 0xffff,
         (checksum, _) => checksum,
     };
-    put16(message, at, checksum)
+    write_be16_at(message, at, checksum)
 }
 
 /// Writes the identifier of an ICMP echo. Its checksum also gets the update for changed `addresses` if `family` is
@@ -248,7 +248,7 @@ fn set_u16(
     change: ChecksumDelta,
 ) -> Result<ChecksumDelta, RewriteError> {
     let old = be16(frame, at).ok_or(RewriteError::FrameTooShort)?;
-    put16(frame, at, new).ok_or(RewriteError::FrameTooShort)?;
+    write_be16_at(frame, at, new).ok_or(RewriteError::FrameTooShort)?;
     Ok(change.replace_u16(old, new))
 }
 
@@ -260,5 +260,5 @@ fn patch_checksum(
     change: impl FnOnce(u16) -> u16,
 ) -> Result<(), RewriteError> {
     let checksum = be16(frame, at).ok_or(RewriteError::FrameTooShort)?;
-    put16(frame, at, change(checksum)).ok_or(RewriteError::FrameTooShort)
+    write_be16_at(frame, at, change(checksum)).ok_or(RewriteError::FrameTooShort)
 }

@@ -1,6 +1,6 @@
 //! Clamps TCP's maximum segment size (RFC 9293 §3.7.1), for paths that drop ICMP "too big" errors.
 
-use crate::bytes::{be16, put16};
+use crate::bytes::{be16, write_be16_at};
 use crate::checksum::ChecksumDelta;
 use crate::packet::{IpPacket, Payload};
 use crate::tcp;
@@ -28,6 +28,6 @@ fn lower_mss_option(frame: &mut [u8], packet: &IpPacket, mss: u16) -> Option<()>
         ChecksumDelta::none().replace_u16(old.swap_bytes(), mss.swap_bytes())
     };
     let checksum = be16(segment, tcp::CHECKSUM_OFFSET)?;
-    put16(segment, tcp::CHECKSUM_OFFSET, change.apply(checksum))?;
-    put16(segment, at, mss)
+    write_be16_at(segment, tcp::CHECKSUM_OFFSET, change.apply(checksum))?;
+    write_be16_at(segment, at, mss)
 }

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::RewriteError;
-use crate::bytes::{array_at, be16, put, put16};
+use crate::bytes::{array_at, be16, write_at, write_be16_at};
 use crate::checksum::ChecksumDelta;
 use crate::{ipv4, ipv6};
 
@@ -38,9 +38,9 @@ fn set_addresses_v4(header: &mut [u8], src: Ipv4Addr, dst: Ipv4Addr) -> Option<C
         .replace_ipv4(old_src, src)
         .replace_ipv4(old_dst, dst);
     let checksum = be16(header, ipv4::offset::CHECKSUM)?;
-    put16(header, ipv4::offset::CHECKSUM, change.apply(checksum))?;
-    put(header, ipv4::offset::SOURCE, src.octets())?;
-    put(header, ipv4::offset::DESTINATION, dst.octets())?;
+    write_be16_at(header, ipv4::offset::CHECKSUM, change.apply(checksum))?;
+    write_at(header, ipv4::offset::SOURCE, src.octets())?;
+    write_at(header, ipv4::offset::DESTINATION, dst.octets())?;
     Some(change)
 }
 
@@ -49,8 +49,8 @@ fn set_addresses_v6(header: &mut [u8], src: Ipv6Addr, dst: Ipv6Addr) -> Option<C
     let header = header.first_chunk_mut::<{ ipv6::HEADER_LEN }>()?;
     let old_src = Ipv6Addr::from_octets(array_at(header, ipv6::offset::SOURCE)?);
     let old_dst = Ipv6Addr::from_octets(array_at(header, ipv6::offset::DESTINATION)?);
-    put(header, ipv6::offset::SOURCE, src.octets())?;
-    put(header, ipv6::offset::DESTINATION, dst.octets())?;
+    write_at(header, ipv6::offset::SOURCE, src.octets())?;
+    write_at(header, ipv6::offset::DESTINATION, dst.octets())?;
     let change = ChecksumDelta::none().replace_ipv6(old_src, src);
     Some(change.replace_ipv6(old_dst, dst))
 }
@@ -65,6 +65,6 @@ pub(crate) fn set_ttl(frame: &mut [u8], l3: usize, ttl: u8) -> Option<()> {
     let word = |ttl| u16::from_be_bytes([ttl, protocol]);
     let checksum = be16(header, ipv4::offset::CHECKSUM)?;
     let change = ChecksumDelta::none().replace_u16(word(old), word(ttl));
-    put16(header, ipv4::offset::CHECKSUM, change.apply(checksum))?;
-    put(header, ipv4::offset::TTL, [ttl])
+    write_be16_at(header, ipv4::offset::CHECKSUM, change.apply(checksum))?;
+    write_at(header, ipv4::offset::TTL, [ttl])
 }

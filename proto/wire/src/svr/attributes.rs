@@ -8,8 +8,8 @@ use types::{Endpoint, FlowKey, Protocol};
 pub use types::peering::WaypointPair;
 
 use super::MetadataError;
-use super::header::DISABLE_FORWARD;
-use super::tlv::{Value, for_each_attribute, keep_first, put};
+use super::header::STOP_FORWARD_METADATA;
+use super::tlv::{Value, append_attribute, decode_if_unset, for_each_attribute};
 use crate::bytes::{be16, byte_at};
 
 const FORWARD_KEY_V4: u16 = 2;
@@ -22,11 +22,11 @@ const SERVICE_NAME: u16 = 10;
 const SOURCE_ROUTER: u16 = 14;
 const SECURITY_POLICY: u16 = 15;
 const PATH_NAME: u16 = 19;
-const REMAINING_TIME: u16 = 42;
+const REMAINING_IDLE_TIME: u16 = 42;
 // Tandem's private attribute types.
-const WAYPOINT_MOVES: u16 = 0x8003;
-const SENDER_VIEW: u16 = 0x8007;
-const RECEIVER_VIEW: u16 = 0x8008;
+const ENDPOINT_CHANGE_COUNT: u16 = 0x8003;
+const ENDPOINTS_SEEN_BY_SENDER: u16 = 0x8007;
+const ENDPOINTS_SEEN_BY_RECEIVER: u16 = 0x8008;
 const TRANSLATED_SOURCE: u16 = 0x8009;
 const DUPLICATE_PATH: u16 = 0x800b;
 /// The attribute type of an encrypted session's UUID. It replaces the plain type, so that a router without payload
@@ -38,9 +38,9 @@ const TCP_SYN_FLAG: u16 = 0x800d;
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Attributes<'a> {
     /// The original forward flow key, sent by the initiator. For an ICMP echo, it is the request's key.
-    pub forward: Option<FlowKey>,
+    pub forward_key: Option<FlowKey>,
     /// The reverse flow key, sent by the responder.
-    pub reverse: Option<FlowKey>,
+    pub reverse_key: Option<FlowKey>,
     /// The session's ID between the two routers.
     pub uuid: Option<u128>,
     /// The session's tenant.
@@ -55,15 +55,15 @@ pub struct Attributes<'a> {
     pub path_name: Option<&'a str>,
     /// Requests the receiver to stop sending forward metadata. It is normally a header flag, but some senders put it in
     /// this section.
-    pub disable_forward: Option<()>,
+    pub stop_forward_metadata: Option<()>,
     /// The session's remaining idle time in seconds. Sent only for a session that has already existed on both routers.
-    pub remaining_s: Option<u32>,
+    pub remaining_idle_s: Option<u32>,
     /// How many times the session has changed its waypoints (its addresses and ports between the two routers).
-    pub waypoint_moves: Option<u32>,
+    pub endpoint_change_count: Option<u32>,
     /// The session's waypoints (addresses and ports between the two routers) as the sender sees them.
-    pub sender_view: Option<WaypointPair>,
+    pub endpoints_seen_by_sender: Option<WaypointPair>,
     /// The session's waypoints (addresses and ports between the two routers) as the receiver last reported seeing them.
-    pub receiver_view: Option<WaypointPair>,
+    pub endpoints_seen_by_receiver: Option<WaypointPair>,
     /// The endpoint to which the responder has translated the session's source.
     pub translated_source: Option<Endpoint>,
     /// The path that carries duplicates of the session's packets.
@@ -80,31 +80,35 @@ impl<'a> Attributes<'a> {
         let mut it = Self::default();
         let (mut forward, mut reverse) = (None, None);
         for_each_attribute(section, |kind, value| match (kind, value.len()) {
-            (FORWARD_KEY_V4, 13) | (FORWARD_KEY_V6, 37) => keep_first(&mut forward, value),
-            (REVERSE_KEY_V4, 13) | (REVERSE_KEY_V6, 37) => keep_first(&mut reverse, value),
+            (FORWARD_KEY_V4, 13) | (FORWARD_KEY_V6, 37) => decode_if_unset(&mut forward, value),
+            (REVERSE_KEY_V4, 13) | (REVERSE_KEY_V6, 37) => decode_if_unset(&mut reverse, value),
             (FORWARD_KEY_V4..=REVERSE_KEY_V6, _) => None,
-            (SESSION_UUID, _) => keep_first(&mut it.uuid, value),
+            (SESSION_UUID, _) => decode_if_unset(&mut it.uuid, value),
             (ENCRYPTED_UUID, _) => {
                 it.encrypted = true;
-                keep_first(&mut it.uuid, value)
+                decode_if_unset(&mut it.uuid, value)
             }
-            (TCP_SYN_FLAG, _) => keep_first(&mut it.syn, value),
-            (TENANT_NAME, _) => keep_first(&mut it.tenant, value),
-            (SERVICE_NAME, _) => keep_first(&mut it.service, value),
-            (SOURCE_ROUTER, _) => keep_first(&mut it.source_router, value),
-            (SECURITY_POLICY, _) => keep_first(&mut it.security_policy, value),
-            (PATH_NAME, _) => keep_first(&mut it.path_name, value),
-            (DISABLE_FORWARD, _) => keep_first(&mut it.disable_forward, value),
-            (REMAINING_TIME, _) => keep_first(&mut it.remaining_s, value),
-            (WAYPOINT_MOVES, _) => keep_first(&mut it.waypoint_moves, value),
-            (SENDER_VIEW, _) => keep_first(&mut it.sender_view, value),
-            (RECEIVER_VIEW, _) => keep_first(&mut it.receiver_view, value),
-            (TRANSLATED_SOURCE, _) => keep_first(&mut it.translated_source, value),
-            (DUPLICATE_PATH, _) => keep_first(&mut it.duplicate_path, value),
+            (TCP_SYN_FLAG, _) => decode_if_unset(&mut it.syn, value),
+            (TENANT_NAME, _) => decode_if_unset(&mut it.tenant, value),
+            (SERVICE_NAME, _) => decode_if_unset(&mut it.service, value),
+            (SOURCE_ROUTER, _) => decode_if_unset(&mut it.source_router, value),
+            (SECURITY_POLICY, _) => decode_if_unset(&mut it.security_policy, value),
+            (PATH_NAME, _) => decode_if_unset(&mut it.path_name, value),
+            (STOP_FORWARD_METADATA, _) => decode_if_unset(&mut it.stop_forward_metadata, value),
+            (REMAINING_IDLE_TIME, _) => decode_if_unset(&mut it.remaining_idle_s, value),
+            (ENDPOINT_CHANGE_COUNT, _) => decode_if_unset(&mut it.endpoint_change_count, value),
+            (ENDPOINTS_SEEN_BY_SENDER, _) => {
+                decode_if_unset(&mut it.endpoints_seen_by_sender, value)
+            }
+            (ENDPOINTS_SEEN_BY_RECEIVER, _) => {
+                decode_if_unset(&mut it.endpoints_seen_by_receiver, value)
+            }
+            (TRANSLATED_SOURCE, _) => decode_if_unset(&mut it.translated_source, value),
+            (DUPLICATE_PATH, _) => decode_if_unset(&mut it.duplicate_path, value),
             _ => Some(()),
         })?;
-        it.forward = forward.map(WireFlowKey::into_key);
-        it.reverse = reverse
+        it.forward_key = forward.map(WireFlowKey::into_key);
+        it.reverse_key = reverse
             .map(|context: WireFlowKey| WireFlowKey(context.0.reversed()).into_key().reversed());
         Ok(it)
     }
@@ -113,29 +117,33 @@ impl<'a> Attributes<'a> {
         let is_v6 = |key: Option<FlowKey>| u16::from(key.is_some_and(|key| key.src.ip.is_ipv6()));
         let reverse =
             |key: FlowKey| WireFlowKey(WireFlowKey::from_key(key.reversed()).0.reversed());
-        let forward = self.forward.map(WireFlowKey::from_key);
-        put(out, FORWARD_KEY_V4 + is_v6(self.forward), forward)?;
-        let reverse = self.reverse.map(reverse);
-        put(out, REVERSE_KEY_V4 + is_v6(self.reverse), reverse)?;
+        let forward = self.forward_key.map(WireFlowKey::from_key);
+        append_attribute(out, FORWARD_KEY_V4 + is_v6(self.forward_key), forward)?;
+        let reverse = self.reverse_key.map(reverse);
+        append_attribute(out, REVERSE_KEY_V4 + is_v6(self.reverse_key), reverse)?;
         let uuid_type = if self.encrypted {
             ENCRYPTED_UUID
         } else {
             SESSION_UUID
         };
-        put(out, uuid_type, self.uuid)?;
-        put(out, TCP_SYN_FLAG, self.syn)?;
-        put(out, TENANT_NAME, self.tenant)?;
-        put(out, SERVICE_NAME, self.service)?;
-        put(out, SOURCE_ROUTER, self.source_router)?;
-        put(out, SECURITY_POLICY, self.security_policy)?;
-        put(out, PATH_NAME, self.path_name)?;
-        put(out, DISABLE_FORWARD, self.disable_forward)?;
-        put(out, REMAINING_TIME, self.remaining_s)?;
-        put(out, WAYPOINT_MOVES, self.waypoint_moves)?;
-        put(out, SENDER_VIEW, self.sender_view)?;
-        put(out, RECEIVER_VIEW, self.receiver_view)?;
-        put(out, TRANSLATED_SOURCE, self.translated_source)?;
-        put(out, DUPLICATE_PATH, self.duplicate_path)
+        append_attribute(out, uuid_type, self.uuid)?;
+        append_attribute(out, TCP_SYN_FLAG, self.syn)?;
+        append_attribute(out, TENANT_NAME, self.tenant)?;
+        append_attribute(out, SERVICE_NAME, self.service)?;
+        append_attribute(out, SOURCE_ROUTER, self.source_router)?;
+        append_attribute(out, SECURITY_POLICY, self.security_policy)?;
+        append_attribute(out, PATH_NAME, self.path_name)?;
+        append_attribute(out, STOP_FORWARD_METADATA, self.stop_forward_metadata)?;
+        append_attribute(out, REMAINING_IDLE_TIME, self.remaining_idle_s)?;
+        append_attribute(out, ENDPOINT_CHANGE_COUNT, self.endpoint_change_count)?;
+        append_attribute(out, ENDPOINTS_SEEN_BY_SENDER, self.endpoints_seen_by_sender)?;
+        append_attribute(
+            out,
+            ENDPOINTS_SEEN_BY_RECEIVER,
+            self.endpoints_seen_by_receiver,
+        )?;
+        append_attribute(out, TRANSLATED_SOURCE, self.translated_source)?;
+        append_attribute(out, DUPLICATE_PATH, self.duplicate_path)
     }
 }
 

@@ -3,17 +3,17 @@
 use types::Endpoint;
 
 use super::MetadataError;
-use super::tlv::{Value, for_each_attribute, keep_first, put};
+use super::tlv::{Value, append_attribute, decode_if_unset, for_each_attribute};
 use crate::bytes::{be32, byte_at};
 
 const SECURITY_ID: u16 = 16;
-pub(super) const DISABLE_FORWARD: u16 = 18;
+pub(super) const STOP_FORWARD_METADATA: u16 = 18;
 const CONTROL_TYPE: u16 = 24;
 const HEALTH_CHECK: u16 = 46;
 // Tandem's private attribute types.
 const CAPABILITIES: u16 = 0x8004;
 const RESPONDER_PORT: u16 = 0x8005;
-const TCP_NUMBERS: u16 = 0x8006;
+const TCP_SEQ_ACK: u16 = 0x8006;
 const DUPLICATE_SEQUENCE: u16 = 0x800a;
 const SENDER_NAME: u16 = 0x8010;
 const SEND_TIME: u16 = 0x8011;
@@ -23,7 +23,7 @@ const SENDER_ID: u16 = 0x8014;
 const PROBE_REQUEST: u16 = 0x8015;
 const PROBE_REPLY: u16 = 0x8016;
 const RECEIVER_NAME: u16 = 0x8019;
-const RESTART_AGE: u16 = 0x801a;
+const TIME_SINCE_RESTART: u16 = 0x801a;
 
 /// The cleartext SVR metadata attributes. Fields that are `None` are not sent.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -31,7 +31,7 @@ pub struct Header<'a> {
     /// The ID of the key that signed the packet.
     pub security_id: Option<u32>,
     /// Requests the receiver to stop sending forward metadata.
-    pub disable_forward: Option<()>,
+    pub stop_forward_metadata: Option<()>,
     /// Marks a control packet, which a router generated and which is not delivered to a host.
     pub control: Option<ControlType>,
     /// Requests confirmation that the receiver has the session.
@@ -42,13 +42,13 @@ pub struct Header<'a> {
     /// packet's ports.
     pub responder_port: Option<u16>,
     /// The session's current TCP sequence and acknowledgment numbers.
-    pub tcp_numbers: Option<TcpNumbers>,
+    pub tcp_seq_ack: Option<TcpSeqAck>,
     /// The sequence number of a duplicated packet, which is the same on both paths.
-    pub sequence: Option<u64>,
+    pub duplicate_sequence: Option<u64>,
     /// The sending router's peering name.
-    pub router: Option<&'a str>,
+    pub sender_name: Option<&'a str>,
     /// The name of the receiving router, which is needed because other routers may have the same key.
-    pub receiver: Option<&'a str>,
+    pub receiver_name: Option<&'a str>,
     /// When the message was sent, in microseconds of Unix time; it increases with each message.
     pub sent_us: Option<u64>,
     /// The source endpoint of the receiver's last message on this path, as the sender observed it.
@@ -59,7 +59,7 @@ pub struct Header<'a> {
     pub sender_id: Option<SenderId>,
     /// How long the sending process has been active, in milliseconds. Sent only if it took over none of the receiver's
     /// sessions.
-    pub restarted_ms: Option<u32>,
+    pub since_restart_ms: Option<u32>,
     /// A link test probe, to be echoed at once.
     pub probe: Option<LinkTestProbe>,
     /// The echo of a link test probe.
@@ -83,7 +83,7 @@ pub enum ControlType {
 
 impl ControlType {
     /// The control type of a session inventory, which lists the sessions that the sender holds after a takeover.
-    pub const INVENTORY: Self = Self::Other(128);
+    pub const SESSION_LIST: Self = Self::Other(128);
 }
 
 /// Whether a session health check is the first attempt or a retry.
@@ -109,14 +109,14 @@ impl Capabilities {
     /// Support for sessions with encrypted payloads.
     pub const ENCRYPTION: Self = Self(1 << 6);
     /// Support for session inventories, which list a router's sessions after a takeover.
-    pub const INVENTORY: Self = Self(1 << 7);
+    pub const SESSION_LIST: Self = Self(1 << 7);
     /// The features that this release supports.
     pub const SUPPORTED: Self = Self(
         Self::CBC_HMAC.0
             | Self::HEALTH_CHECK.0
             | Self::DUPLICATION.0
             | Self::ENCRYPTION.0
-            | Self::INVENTORY.0,
+            | Self::SESSION_LIST.0,
     );
 
     /// Whether this set includes every capability in `other`.
@@ -127,14 +127,14 @@ impl Capabilities {
 
 /// The sequence and acknowledgment numbers of a TCP segment.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct TcpNumbers {
+pub struct TcpSeqAck {
     /// Sequence number.
     pub seq: u32,
     /// Acknowledgment number.
     pub ack: u32,
 }
 
-impl TcpNumbers {
+impl TcpSeqAck {
     /// The numbers of a segment in the opposite direction.
     #[must_use]
     pub const fn reversed(self) -> Self {
@@ -169,46 +169,46 @@ impl<'a> Header<'a> {
     pub(super) fn read(section: &'a [u8]) -> Result<Self, MetadataError> {
         let mut it = Self::default();
         for_each_attribute(section, |kind, value| match kind {
-            SECURITY_ID => keep_first(&mut it.security_id, value),
-            DISABLE_FORWARD => keep_first(&mut it.disable_forward, value),
-            CONTROL_TYPE => keep_first(&mut it.control, value),
-            HEALTH_CHECK => keep_first(&mut it.health_check, value),
-            CAPABILITIES => keep_first(&mut it.capabilities, value),
-            RESPONDER_PORT => keep_first(&mut it.responder_port, value),
-            TCP_NUMBERS => keep_first(&mut it.tcp_numbers, value),
-            DUPLICATE_SEQUENCE => keep_first(&mut it.sequence, value),
-            SENDER_NAME => keep_first(&mut it.router, value),
-            RECEIVER_NAME => keep_first(&mut it.receiver, value),
-            SEND_TIME => keep_first(&mut it.sent_us, value),
-            OBSERVED_SOURCE => keep_first(&mut it.observed_source, value),
-            ORIGINAL_TTL => keep_first(&mut it.ttl, value),
-            SENDER_ID => keep_first(&mut it.sender_id, value),
-            RESTART_AGE => keep_first(&mut it.restarted_ms, value),
-            PROBE_REQUEST => keep_first(&mut it.probe, value),
-            PROBE_REPLY => keep_first(&mut it.probe_reply, value),
+            SECURITY_ID => decode_if_unset(&mut it.security_id, value),
+            STOP_FORWARD_METADATA => decode_if_unset(&mut it.stop_forward_metadata, value),
+            CONTROL_TYPE => decode_if_unset(&mut it.control, value),
+            HEALTH_CHECK => decode_if_unset(&mut it.health_check, value),
+            CAPABILITIES => decode_if_unset(&mut it.capabilities, value),
+            RESPONDER_PORT => decode_if_unset(&mut it.responder_port, value),
+            TCP_SEQ_ACK => decode_if_unset(&mut it.tcp_seq_ack, value),
+            DUPLICATE_SEQUENCE => decode_if_unset(&mut it.duplicate_sequence, value),
+            SENDER_NAME => decode_if_unset(&mut it.sender_name, value),
+            RECEIVER_NAME => decode_if_unset(&mut it.receiver_name, value),
+            SEND_TIME => decode_if_unset(&mut it.sent_us, value),
+            OBSERVED_SOURCE => decode_if_unset(&mut it.observed_source, value),
+            ORIGINAL_TTL => decode_if_unset(&mut it.ttl, value),
+            SENDER_ID => decode_if_unset(&mut it.sender_id, value),
+            TIME_SINCE_RESTART => decode_if_unset(&mut it.since_restart_ms, value),
+            PROBE_REQUEST => decode_if_unset(&mut it.probe, value),
+            PROBE_REPLY => decode_if_unset(&mut it.probe_reply, value),
             _ => Some(()),
         })?;
         Ok(it)
     }
 
     pub(super) fn write(&self, out: &mut Vec<u8>) -> Result<(), MetadataError> {
-        put(out, SECURITY_ID, self.security_id)?;
-        put(out, DISABLE_FORWARD, self.disable_forward)?;
-        put(out, CONTROL_TYPE, self.control)?;
-        put(out, HEALTH_CHECK, self.health_check)?;
-        put(out, CAPABILITIES, self.capabilities)?;
-        put(out, RESPONDER_PORT, self.responder_port)?;
-        put(out, TCP_NUMBERS, self.tcp_numbers)?;
-        put(out, DUPLICATE_SEQUENCE, self.sequence)?;
-        put(out, SENDER_NAME, self.router)?;
-        put(out, RECEIVER_NAME, self.receiver)?;
-        put(out, SEND_TIME, self.sent_us)?;
-        put(out, OBSERVED_SOURCE, self.observed_source)?;
-        put(out, ORIGINAL_TTL, self.ttl)?;
-        put(out, SENDER_ID, self.sender_id)?;
-        put(out, RESTART_AGE, self.restarted_ms)?;
-        put(out, PROBE_REQUEST, self.probe)?;
-        put(out, PROBE_REPLY, self.probe_reply)
+        append_attribute(out, SECURITY_ID, self.security_id)?;
+        append_attribute(out, STOP_FORWARD_METADATA, self.stop_forward_metadata)?;
+        append_attribute(out, CONTROL_TYPE, self.control)?;
+        append_attribute(out, HEALTH_CHECK, self.health_check)?;
+        append_attribute(out, CAPABILITIES, self.capabilities)?;
+        append_attribute(out, RESPONDER_PORT, self.responder_port)?;
+        append_attribute(out, TCP_SEQ_ACK, self.tcp_seq_ack)?;
+        append_attribute(out, DUPLICATE_SEQUENCE, self.duplicate_sequence)?;
+        append_attribute(out, SENDER_NAME, self.sender_name)?;
+        append_attribute(out, RECEIVER_NAME, self.receiver_name)?;
+        append_attribute(out, SEND_TIME, self.sent_us)?;
+        append_attribute(out, OBSERVED_SOURCE, self.observed_source)?;
+        append_attribute(out, ORIGINAL_TTL, self.ttl)?;
+        append_attribute(out, SENDER_ID, self.sender_id)?;
+        append_attribute(out, TIME_SINCE_RESTART, self.since_restart_ms)?;
+        append_attribute(out, PROBE_REQUEST, self.probe)?;
+        append_attribute(out, PROBE_REPLY, self.probe_reply)
     }
 }
 
@@ -263,7 +263,7 @@ impl Value<'_> for Capabilities {
     }
 }
 
-impl Value<'_> for TcpNumbers {
+impl Value<'_> for TcpSeqAck {
     fn read(bytes: &[u8]) -> Option<Self> {
         Some(Self {
             seq: be32(bytes, 0)?,

@@ -28,7 +28,7 @@ impl TimeWindow {
     }
 
     /// This window and its two neighbours, to tolerate clock skew; the most likely comes first.
-    pub const fn with_adjacent(self) -> [Self; 3] {
+    pub const fn with_adjacent_windows(self) -> [Self; 3] {
         [self, Self(self.0.wrapping_sub(1)), Self(self.0 + 1)]
     }
 }
@@ -76,7 +76,11 @@ impl MetadataKey {
         let digest = self.hmac_context(body);
         let is_of = |period| constant_time_eq(&finish_tag(digest.clone(), period), sent);
         match period {
-            Some(period) => period.with_adjacent().into_iter().map(Some).any(is_of),
+            Some(period) => period
+                .with_adjacent_windows()
+                .into_iter()
+                .map(Some)
+                .any(is_of),
             None => is_of(None),
         }
     }

@@ -39,14 +39,17 @@ pub(super) fn for_each_attribute<'a>(
 }
 
 /// Decodes an attribute into `field`, unless an earlier attribute of the same type has set it.
-pub(super) fn keep_first<'a, V: Value<'a>>(field: &mut Option<V>, bytes: &'a [u8]) -> Option<()> {
+pub(super) fn decode_if_unset<'a, V: Value<'a>>(
+    field: &mut Option<V>,
+    bytes: &'a [u8],
+) -> Option<()> {
     let value = V::read(bytes)?;
     field.get_or_insert(value);
     Some(())
 }
 
 /// Appends a TLV attribute of type `kind`, unless `value` is `None`.
-pub(super) fn put<'a, V: Value<'a>>(
+pub(super) fn append_attribute<'a, V: Value<'a>>(
     out: &mut Vec<u8>,
     kind: u16,
     value: Option<V>,
@@ -57,7 +60,7 @@ pub(super) fn put<'a, V: Value<'a>>(
     let begin = out.len();
     let written = value.write(out).and_then(|()| {
         let length = u16::try_from(out.len() - begin).ok()?;
-        crate::bytes::put16(out, begin - 2, length)
+        crate::bytes::write_be16_at(out, begin - 2, length)
     });
     written.ok_or(MetadataError::Attribute(kind))
 }

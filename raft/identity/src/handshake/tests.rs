@@ -6,7 +6,9 @@ use rustls::{ClientConnection, Connection, ServerConnection};
 use types::MemberKind;
 
 use super::*;
-use crate::{Authority, Credentials, DnsLabel, MemberKey, PresentedIdentity, Secret, Subject};
+use crate::{
+    CertificateAuthority, Credentials, DnsLabel, MemberKey, PresentedIdentity, Secret, Subject,
+};
 
 /// Issue time of the test certificates. rustls checks them against the real clock, so they need a long lifetime.
 const ISSUED_AT_UNIX_S: u64 = 1_700_000_000;
@@ -16,12 +18,12 @@ fn label(text: &str) -> DnsLabel {
     DnsLabel::new(text).unwrap()
 }
 
-fn node_credentials(authority: &Authority, name: &str, lifetime: u64) -> Credentials {
+fn node_credentials(authority: &CertificateAuthority, name: &str, lifetime: u64) -> Credentials {
     member_credentials((authority, MemberKind::Node), name, lifetime)
 }
 
 fn member_credentials(
-    (authority, kind): (&Authority, MemberKind),
+    (authority, kind): (&CertificateAuthority, MemberKind),
     name: &str,
     lifetime: u64,
 ) -> Credentials {
@@ -39,7 +41,7 @@ fn member_credentials(
     Credentials::from_pem(ca.as_bytes(), both.as_bytes(), both.as_bytes()).unwrap()
 }
 
-fn join_token(authority: &Authority) -> Token {
+fn join_token(authority: &CertificateAuthority) -> Token {
     Token {
         cluster: authority.cluster().clone(),
         addresses: vec!["198.51.100.1:7400".parse().unwrap()],
@@ -97,7 +99,7 @@ fn transfer_tls_records(from: &mut Connection, to: &mut Connection) -> Result<()
 
 #[test]
 fn handshake_between_members_verifies_the_server_name() {
-    let west = Authority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
+    let west = CertificateAuthority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
     let (a, b) = (
         node_credentials(&west, "a", LONG_LIFETIME_SECS),
         node_credentials(&west, "b", LONG_LIFETIME_SECS),
@@ -110,8 +112,8 @@ fn handshake_between_members_verifies_the_server_name() {
 
 #[test]
 fn a_member_of_another_cluster_is_refused_even_with_the_same_names() {
-    let west = Authority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
-    let other_ca = Authority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
+    let west = CertificateAuthority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
+    let other_ca = CertificateAuthority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
     let (a, b) = (
         node_credentials(&west, "a", LONG_LIFETIME_SECS),
         node_credentials(&other_ca, "b", LONG_LIFETIME_SECS),
@@ -122,7 +124,7 @@ fn a_member_of_another_cluster_is_refused_even_with_the_same_names() {
 
 #[test]
 fn expired_certificate_is_refused() {
-    let west = Authority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
+    let west = CertificateAuthority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
     let (a, old) = (
         node_credentials(&west, "a", LONG_LIFETIME_SECS),
         node_credentials(&west, "b", 60),
@@ -137,7 +139,7 @@ fn expired_certificate_is_refused() {
 
 #[test]
 fn joining_node_connects_without_a_client_certificate() {
-    let west = Authority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
+    let west = CertificateAuthority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
     let a = node_credentials(&west, "a", LONG_LIFETIME_SECS);
     let client = join_client_config(&join_token(&west)).unwrap();
     assert_eq!(run_handshake(client, &a), Ok(None));
@@ -145,8 +147,8 @@ fn joining_node_connects_without_a_client_certificate() {
 
 #[test]
 fn joining_node_rejects_a_server_of_another_cluster() {
-    let west = Authority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
-    let other_ca = Authority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
+    let west = CertificateAuthority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
+    let other_ca = CertificateAuthority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
     let impostor = node_credentials(&other_ca, "a", LONG_LIFETIME_SECS);
     let client = join_client_config(&join_token(&west)).unwrap();
     let refused = run_handshake(client, &impostor).unwrap_err();
@@ -179,7 +181,7 @@ fn joining_node_rejects_a_server_of_another_cluster() {
 
 #[test]
 fn joining_node_rejects_a_witness_as_server() {
-    let west = Authority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
+    let west = CertificateAuthority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
     let witness = member_credentials((&west, MemberKind::Witness), "w", LONG_LIFETIME_SECS);
     let client = join_client_config(&join_token(&west)).unwrap();
     let refused = run_handshake(client, &witness).unwrap_err();

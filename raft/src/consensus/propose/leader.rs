@@ -11,12 +11,12 @@ use crate::network::requests::ProposeReply;
 
 /// The number of configuration commits that no other node has, if their total size has reached the limit; otherwise
 /// `None`.
-fn unreplicated_commits_at_limit<G: Group>(running: &RaftInstance<G>) -> Option<u64> {
-    let limit = running.local.limits.unreplicated_config_bytes;
-    running.log.unreplicated_count_at_limit(limit)?;
+fn unreplicated_commit_count_if_at_limit<G: Group>(running: &RaftInstance<G>) -> Option<u64> {
+    let limit = running.local.limits.max_unreplicated_config_bytes;
+    running.log.unreplicated_commit_count_if_over_limit(limit)?;
     // The recorded replication index may be stale: refresh it and check again.
     running.update_replicated_index();
-    running.log.unreplicated_count_at_limit(limit)
+    running.log.unreplicated_commit_count_if_over_limit(limit)
 }
 
 /// Proposes `command` on the local instance. Returns `NotLeader` if that is not the leader.
@@ -34,7 +34,7 @@ pub(crate) async fn propose_locally<G: Group>(
     }
     if G::config_size(&command).is_some()
         && running.raft.is_leader()
-        && let Some(count) = unreplicated_commits_at_limit(running)
+        && let Some(count) = unreplicated_commit_count_if_at_limit(running)
     {
         return ProposeReply::Done(G::history_full_outcome(count));
     }
@@ -43,7 +43,7 @@ pub(crate) async fn propose_locally<G: Group>(
     {
         local.traces.insert(key, context);
     }
-    running.leave_quiet_mode().await;
+    running.leave_idle_mode().await;
     match running.raft.client_write(command).await {
         Ok(response) => ProposeReply::Done(response.data),
         Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {

@@ -57,7 +57,7 @@ mod tests {
 
     /// The certainty of a "stale" rejection of a commit based on revision 5, with unanswered attempts in the
     /// generations `attempted_in`. The rejecting leader has generation 7, and revisions `oldest` to `current`.
-    fn certainty_of_stale_commit(
+    fn certainty_of_stale_base_rejection(
         attempted_in: &[u64],
         current: u64,
         oldest: u64,
@@ -77,40 +77,40 @@ mod tests {
     }
 
     #[test]
-    fn stale_outcome_is_conclusive_only_if_all_attempts_were_in_one_generation() {
+    fn stale_base_rejection_is_final_only_if_all_retries_went_to_one_raft_log() {
         assert_eq!(
-            certainty_of_stale_commit(&[], 6, 1),
+            certainty_of_stale_base_rejection(&[], 6, 1),
             OutcomeCertainty::Final,
             "there was only one attempt"
         );
         assert_eq!(
-            certainty_of_stale_commit(&[7], 6, 1),
+            certainty_of_stale_base_rejection(&[7], 6, 1),
             OutcomeCertainty::FinalInThisLog
         );
         assert_eq!(
-            certainty_of_stale_commit(&[7, 7], 60, 6),
+            certainty_of_stale_base_rejection(&[7, 7], 60, 6),
             OutcomeCertainty::FinalInThisLog
         );
         assert_eq!(
-            certainty_of_stale_commit(&[6], 6, 1),
+            certainty_of_stale_base_rejection(&[6], 6, 1),
             OutcomeCertainty::Inconclusive
         );
         assert_eq!(
-            certainty_of_stale_commit(&[6, 7], 6, 1),
+            certainty_of_stale_base_rejection(&[6, 7], 6, 1),
             OutcomeCertainty::Inconclusive
         );
     }
 
     #[test]
-    fn stale_outcome_is_inconclusive_if_the_history_lacks_the_next_revision() {
+    fn stale_base_rejection_is_uncertain_if_the_history_lacks_the_next_revision() {
         assert_eq!(
-            certainty_of_stale_commit(&[7], 60, 7),
+            certainty_of_stale_base_rejection(&[7], 60, 7),
             OutcomeCertainty::Inconclusive,
             "revision 6 was forgotten"
         );
         for current in [0, 4, 5] {
             assert_eq!(
-                certainty_of_stale_commit(&[7], current, 0),
+                certainty_of_stale_base_rejection(&[7], current, 0),
                 OutcomeCertainty::Inconclusive,
                 "{current}"
             );

@@ -11,7 +11,7 @@ use std::iter::once;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use identity::{Authority, Certificate, CertificateRequest, DnsLabel};
+use identity::{Certificate, CertificateAuthority, CertificateRequest, DnsLabel};
 use proto::raft::{JoinReply, JoinRequest, JoinedMember, RenewReply, RenewRequest};
 use raft_state::{
     CertificateRecord, CertificateUpdate, ControlState, JoiningMember, MemberRecord,
@@ -21,12 +21,12 @@ use types::{Fingerprint, MemberKind, Name, NodeId};
 
 use super::validate::ValidatedJoin;
 use crate::error::root_cause;
-use crate::handle::Control;
+use crate::handle::ControlGroupHandle;
 use crate::membership::signer::Signer;
 use crate::membership::update::propose_members_command;
 use crate::network::grpc::tls::certificate_record;
 use crate::plan::{JoinApplicant, Member, TimerSettings};
-use crate::protocol::codec::{invalid_failure, refused_failure};
+use crate::protocol::codec::{invalid_request_error, refused_request_error};
 use crate::protocol::transport::RpcFailure;
 use heartbeat_key::HeartbeatKey;
 
@@ -36,21 +36,21 @@ const MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(5);
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Admits new members, and issues and renews member certificates.
-pub struct Issuer {
-    control: Control,
+pub struct CertificateIssuer {
+    control: ControlGroupHandle,
     signer: Signer,
     rejected_joins: AtomicU64,
     heartbeat_key: HeartbeatKey,
 }
 
-impl fmt::Debug for Issuer {
+impl fmt::Debug for CertificateIssuer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Issuer on node {}", self.control.local.member.id)
     }
 }
 
-impl Issuer {
-    pub(crate) fn new(control: Control, signer: Signer) -> Self {
+impl CertificateIssuer {
+    pub(crate) fn new(control: ControlGroupHandle, signer: Signer) -> Self {
         Self {
             control,
             heartbeat_key: HeartbeatKey::new(signer.heartbeat_key_file.clone()),
@@ -61,7 +61,11 @@ impl Issuer {
 
     /// Creates an issuer for simulations. It signs with `authority`, has no heartbeat key and skips the configuration
     /// check of joining members.
-    pub fn for_simulation(control: &Control, authority: Authority, router_name: Name) -> Self {
+    pub fn for_simulation(
+        control: &ControlGroupHandle,
+        authority: CertificateAuthority,
+        router_name: Name,
+    ) -> Self {
         let signer = Signer {
             authority,
             router_name,
@@ -187,7 +191,7 @@ impl Issuer {
         renewal: RenewRequest,
     ) -> Result<RenewReply, RpcFailure> {
         if renewal.cluster_id != self.control.local.cluster_id {
-            return Err(refused_failure("the request is for another cluster"));
+            return Err(refused_request_error("the request is for another cluster"));
         }
         let request = CertificateRequest {
             public_key: renewal.public_key.to_vec(),
@@ -199,7 +203,7 @@ impl Issuer {
         };
         if !presented.is_none_or(is_its_own) {
             let reason = format!("node {id} was replaced by another machine");
-            return Err(refused_failure(reason));
+            return Err(refused_request_error(reason));
         }
         let certificate = self.issue_certificate((id, presented), &request).await?;
         Ok(RenewReply {
@@ -207,7 +211,7 @@ impl Issuer {
         })
     }
 
-    /// Signs a certificate for a member, and commits it to the member list together with the one that is `in_use`. Each
+    /// Signs a certificate for a member, and commits it to the member list together with the one that is `ports_in_use`. Each
     /// retry after a lost reply adds a certificate, so the one in use is listed again to prevent its eviction.
     pub(crate) async fn issue_certificate(
         &self,
@@ -216,10 +220,10 @@ impl Issuer {
     ) -> Result<Certificate, RpcFailure> {
         let state = self.control.state();
         let Some(mut record) = state.members().get(id).cloned() else {
-            return Err(refused_failure(format!("node {id} is not a member")));
+            return Err(refused_request_error(format!("node {id} is not a member")));
         };
         let name = DnsLabel::new(record.name.as_str())
-            .map_err(|error| refused_failure(error.to_string()))?;
+            .map_err(|error| refused_request_error(error.to_string()))?;
         let certificate = self.sign_certificate((&name, record.kind), request)?;
         let in_use = in_use.filter(|presented| state.members().accepts_certificate(id, *presented));
         record.certificates = certificate_list(&certificate, in_use);
@@ -233,10 +237,13 @@ impl Issuer {
         request: &CertificateRequest,
     ) -> Result<Certificate, RpcFailure> {
         let local = &self.control.local;
-        local.check_clocks().map_err(refused_failure)?;
-        let (now, lifetime) = (self.now_unix_s(), Authority::MEMBER_LIFETIME_SECS);
+        local.check_clocks().map_err(refused_request_error)?;
+        let (now, lifetime) = (
+            self.now_unix_s(),
+            CertificateAuthority::MEMBER_LIFETIME_SECS,
+        );
         let signed = self.signer.authority.sign(member, request, now, lifetime);
-        signed.map_err(|error| invalid_failure(root_cause(&error).to_string()))
+        signed.map_err(|error| invalid_request_error(root_cause(&error).to_string()))
     }
 
     fn now_unix_s(&self) -> u64 {
@@ -268,18 +275,18 @@ impl Issuer {
         // with a pending update.
         drop(tokio::time::timeout(APPLY_TIMEOUT, settled).await);
         let state = self.control.state();
-        let id = verdict(&state).map_err(|refusal| refused_failure(refusal.to_string()))?;
+        let id = verdict(&state).map_err(|refusal| refused_request_error(refusal.to_string()))?;
         let record = state.members().get(id);
         if record.is_some_and(|record| record.membership_state == MembershipState::Leaving) {
             let reason = format!("member {id} is being removed: retry when that is complete");
-            return Err(refused_failure(reason));
+            return Err(refused_request_error(reason));
         }
         let mut tokens = state.members().tokens();
         let open = tokens.find(|(open, _)| **open == hash);
         let kind = open.map(|(_, token)| token.kind);
         // A machine that retries with its used token is already a member.
         kind.or_else(|| record.map(|record| record.kind))
-            .ok_or_else(|| refused_failure(TokenRefusal::Unknown.to_string()))
+            .ok_or_else(|| refused_request_error(TokenRefusal::Unknown.to_string()))
     }
 
     /// Checks that the running configuration allows the joining member. A member that cannot run would still count as a
@@ -292,7 +299,7 @@ impl Issuer {
             router: self.signer.router_name.as_str(),
             configuration: state.config().map(|config| config.text.as_str()),
         };
-        (self.signer.check_applicant)(&applicant).map_err(refused_failure)
+        (self.signer.check_applicant)(&applicant).map_err(refused_request_error)
     }
 
     async fn redeem_token(
@@ -307,7 +314,7 @@ impl Issuer {
         };
         let outcome = propose_members_command(&self.control, command).await?;
         if let MembersOutcome::TokenRefused(refusal) = outcome {
-            return Err(refused_failure(refusal.to_string()));
+            return Err(refused_request_error(refusal.to_string()));
         }
         let MembersOutcome::Redeemed {
             kind,
@@ -315,7 +322,7 @@ impl Issuer {
             certificate_update,
         } = outcome
         else {
-            return Err(refused_failure(outcome.to_string()));
+            return Err(refused_request_error(outcome.to_string()));
         };
         Ok((kind, id, certificate_update))
     }
@@ -334,7 +341,7 @@ impl Issuer {
         };
         let outcome = propose_members_command(&self.control, command).await?;
         if outcome != MembersOutcome::MemberStored {
-            return Err(refused_failure(outcome.to_string()));
+            return Err(refused_request_error(outcome.to_string()));
         }
         let mut committed = self.control.watch();
         let arrived = committed.wait_for(|state| {
@@ -357,7 +364,7 @@ impl Issuer {
     ) -> JoinReply {
         let signer = &self.signer;
         // The roster is updated before the committed state is published, so it includes the new member.
-        let view = self.control.local.roster.current();
+        let view = self.control.local.member_list.current();
         let authority_key = match kind {
             MemberKind::Node => signer.authority.key_pem(),
             MemberKind::Witness => String::new(),

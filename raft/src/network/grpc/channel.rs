@@ -144,7 +144,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn unresponsive_connection_is_closed_once_a_raft_group_leaves_idle_mode() {
         let local = Arc::new(pair_with_witness(NodeId(1)));
-        let peer = local.roster.current().get(NodeId(2)).cloned().unwrap();
+        let peer = local.member_list.current().get(NodeId(2)).cloned().unwrap();
         let open = async || {
             let (stream, silent_end) = tokio::io::duplex(1 << 10);
             let channel = Channel::open(&local, &peer, stream).await.unwrap();

@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use identity::{
-    Authority, CaKeyProof, Certificate, Credentials, DnsLabel, PresentedIdentity, Subject,
+    CaKeyProof, Certificate, CertificateAuthority, Credentials, DnsLabel, PresentedIdentity,
+    Subject,
 };
 use raft_state::{CertificateRecord, CertificateStatus, ClusterMembers};
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -117,9 +118,9 @@ impl TlsContext {
         let name = &member.name;
         let refused = |reason: &str| RpcFailure::Unauthenticated(format!("{name}: {reason}"));
         let leaf = chain.first().ok_or_else(|| refused("no certificate"))?;
-        let record = record_for_chain(local, chain)
+        let record = certificate_record_of_chain(local, chain)
             .ok_or_else(|| refused("the certificate cannot be read"))?;
-        check_listed_certificate(&local.roster.current(), member, record)?;
+        check_listed_certificate(&local.member_list.current(), member, record)?;
         let expected = self
             .server_name(name)
             .ok_or_else(|| refused("is not a valid certificate name"))?;
@@ -178,8 +179,8 @@ fn credentials_error(files: &TlsFiles, source: identity::CredentialsError) -> St
 /// Creates the proof that `node` holds the CA key. Returns `None` without a usable key; loading the signer reports why.
 fn ca_key_proof(files: &TlsFiles, credentials: &Credentials, node: &Subject) -> Option<CaKeyProof> {
     let key = runtime::files::read(&files.issuer_config.as_ref()?.ca_key_file).ok()?;
-    let certificate = credentials.authorities().first()?.clone();
-    let authority = Authority::from_pem(node.cluster.clone(), certificate, &key).ok()?;
+    let certificate = credentials.ca_certificates().first()?.clone();
+    let authority = CertificateAuthority::from_pem(node.cluster.clone(), certificate, &key).ok()?;
     CaKeyProof::new(&authority, node)
 }
 
@@ -189,14 +190,18 @@ pub(crate) fn client_chain<T>(request: &tonic::Request<T>) -> Arc<Vec<Certificat
 }
 
 /// The fingerprint and expiry under which the verified certificate `chain` is looked up in the member list.
-pub(crate) fn record_for_chain(
+pub(crate) fn certificate_record_of_chain(
     local: &LocalState,
     chain: &[CertificateDer<'_>],
 ) -> Option<CertificateRecord> {
     let now_unix_s = local.clock.unix_millis() / 1_000;
     let presented = PresentedIdentity::from_chain(chain)?;
-    let view = local.roster.current();
-    Some(lookup_record(&presented, view.committed_list(), now_unix_s))
+    let view = local.member_list.current();
+    Some(certificate_record_for_lookup(
+        &presented,
+        view.committed_list(),
+        now_unix_s,
+    ))
 }
 
 /// Builds the record under which `presented` is looked up in the member list.
@@ -204,15 +209,15 @@ pub(crate) fn record_for_chain(
 /// A member that missed a renewal recognizes the new certificate by its later expiry. That fails while the list holds a
 /// postdated certificate, so a holder of the CA key then gets the maximum expiry. Certificates of removed members are
 /// still rejected.
-fn lookup_record(
+fn certificate_record_for_lookup(
     presented: &PresentedIdentity,
     list: &ClusterMembers,
     now_unix_s: u64,
 ) -> CertificateRecord {
     let mut record = certificate_record(&presented.certificate);
-    let latest = now_unix_s.saturating_add(Authority::MEMBER_LIFETIME_SECS);
+    let latest = now_unix_s.saturating_add(CertificateAuthority::MEMBER_LIFETIME_SECS);
     let mut listed = list.iter().flat_map(|it| &it.certificates);
-    if presented.has_proof && listed.any(|it| it.expires_unix_s > latest) {
+    if presented.has_ca_key_proof && listed.any(|it| it.expires_unix_s > latest) {
         record.expires_unix_s = u64::MAX;
     }
     record
@@ -238,12 +243,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn postdated_certificate_in_member_list_admits_renewals_but_not_replaced_nodes() {
+    fn future_dated_certificate_in_member_list_admits_renewals_but_not_replaced_nodes() {
         const NOW_UNIX_S: u64 = 1_800_000_000;
-        const YEAR_SECS: u64 = Authority::MEMBER_LIFETIME_SECS;
+        const YEAR_SECS: u64 = CertificateAuthority::MEMBER_LIFETIME_SECS;
         let (id, name) = (NodeId(1), Name::from("a"));
         let subject = member_subject("lab", &name).unwrap();
-        let authority = Authority::generate(subject.cluster.clone(), NOW_UNIX_S).unwrap();
+        let authority =
+            CertificateAuthority::generate(subject.cluster.clone(), NOW_UNIX_S).unwrap();
         let [replaced, postdated, unlisted] =
             [NOW_UNIX_S, NOW_UNIX_S + YEAR_SECS, NOW_UNIX_S].map(|date| {
                 let request = MemberKey::generate()
@@ -277,14 +283,15 @@ mod tests {
                 now_unix_s: NOW_UNIX_S,
             }));
         }
-        let accepts = |certificate: &Certificate, has_proof, now| {
+        let accepts = |certificate: &Certificate, has_ca_key_proof, now| {
             let presented = PresentedIdentity {
                 certificate: certificate.clone(),
-                has_proof,
+                has_ca_key_proof,
             };
-            state
-                .members()
-                .accepts_certificate(id, lookup_record(&presented, state.members(), now))
+            state.members().accepts_certificate(
+                id,
+                certificate_record_for_lookup(&presented, state.members(), now),
+            )
         };
         assert!(accepts(&unlisted, true, NOW_UNIX_S));
         assert!(!accepts(&unlisted, false, NOW_UNIX_S));

@@ -54,7 +54,7 @@ impl GrpcTransport {
     }
 
     fn peer(&self, node: NodeId) -> Result<Arc<Peer>, RpcFailure> {
-        let view = self.local.roster.current();
+        let view = self.local.member_list.current();
         let member = view
             .get(node)
             .ok_or_else(|| RpcFailure::NotSent(format!("node {node} is not a member")))?;

@@ -111,13 +111,13 @@ fn empty_append_request() -> AppendEntriesRequest<TypeConfig<MemoryGroup>> {
     }
 }
 
-fn network_over(transport: Arc<StreamRetainingTransport>) -> Network<MemoryGroup> {
+fn network_with_transport(transport: Arc<StreamRetainingTransport>) -> Network<MemoryGroup> {
     let clients = ClientFactory {
         local: Arc::new(pair_with_witness(NodeId(1))),
         transport,
         id: member_id(1),
         generation: 1,
-        witness_order: WitnessSendGate::new(None),
+        witness_send_gate: WitnessSendGate::new(None),
     };
     Network {
         clients,
@@ -136,7 +136,7 @@ async fn abandoned_replication_stream_reads_no_more_log_entries() {
             opening,
             requests: Mutex::default(),
         });
-        let mut client = network_over(Arc::clone(&transport))
+        let mut client = network_with_transport(Arc::clone(&transport))
             .new_client(member_id(2).to_u64(), &())
             .await;
         let (log, input) = mpsc::channel(2);
@@ -163,7 +163,7 @@ async fn an_unanswered_heartbeat_fails_at_its_deadline() {
         opening: OpenBehavior::Succeeds,
         requests: Mutex::default(),
     });
-    let mut client = network_over(transport)
+    let mut client = network_with_transport(transport)
         .new_heartbeat_client(member_id(2).to_u64(), &())
         .await;
     let call = client.stream_append(

@@ -15,7 +15,7 @@ impl LocalState {
     }
 
     /// Records that this incarnation was a member of `generation` and has discarded that log.
-    pub(crate) fn record_left_generation(&self, generation: ClusterGeneration) {
+    pub(crate) fn record_abandoned_generation(&self, generation: ClusterGeneration) {
         self.left_generations.lock().insert(generation);
     }
 
@@ -29,7 +29,7 @@ impl LocalState {
     /// may be `MAX_GENERATION_JUMP` ahead. A node may be twice that, so that the nodes still accept each other after a
     /// witness has advanced one of them.
     pub(crate) fn is_implausible_generation(&self, generation: u64, member: NodeId) -> bool {
-        let committed = self.roster.current().version().generation;
+        let committed = self.member_list.current().version().generation;
         let max_generation = match self.kind_of(member) {
             MemberKind::Node => {
                 let known = committed.max(self.cluster_generation.load(Ordering::Relaxed));
@@ -42,8 +42,9 @@ impl LocalState {
 
     /// Whether this node has held data of a later cluster generation than `generation`, or of a competing one
     /// with the same number, according to its disk or `node.toml`. Joining would silently lose those commits.
-    pub(crate) fn had_later_generation(&self, generation: ClusterGeneration) -> bool {
-        self.latest_data_generation().is_later_or_rival(generation)
+    pub(crate) fn has_held_newer_generation(&self, generation: ClusterGeneration) -> bool {
+        self.latest_data_generation()
+            .is_newer_or_conflicting(generation)
     }
 
     /// The latest cluster generation for which this node has held data. Empty for a witness, which holds none.
@@ -52,7 +53,7 @@ impl LocalState {
             return LatestDataGeneration::default();
         }
         let full_id = *self.latest_cluster_generation.lock();
-        let listed = self.roster.current().version().generation;
+        let listed = self.member_list.current().version().generation;
         LatestDataGeneration {
             generation: listed.max(full_id.map_or(0, |full_id| full_id.generation)),
             full_id,
@@ -92,21 +93,21 @@ impl LocalState {
     }
 
     /// Whether a reachable node cannot join `generation` because it has lost data of a later or competing one.
-    pub(crate) fn peer_lost_later_data(&self, generation: ClusterGeneration) -> bool {
-        self.lost_generations()
-            .any(|lost| lost.is_later_or_rival(generation))
+    pub(crate) fn has_peer_lost_newer_generation(&self, generation: ClusterGeneration) -> bool {
+        self.generations_lost_by_peers()
+            .any(|lost| lost.is_newer_or_conflicting(generation))
     }
 
     /// The highest cluster generation number whose data a reachable node has lost; 0 for none. That node joins no
     /// earlier generation.
-    pub(crate) fn lost_generation(&self) -> u64 {
-        let generations = self.lost_generations().map(|lost| lost.generation);
+    pub(crate) fn highest_generation_lost_by_peer(&self) -> u64 {
+        let generations = self.generations_lost_by_peers().map(|lost| lost.generation);
         generations.max().unwrap_or_default()
     }
 
     /// For each other reachable node, the cluster generation whose data it reports as lost. Implausible reports are
     /// skipped.
-    fn lost_generations(&self) -> impl Iterator<Item = LatestDataGeneration> {
+    fn generations_lost_by_peers(&self) -> impl Iterator<Item = LatestDataGeneration> {
         let reachable = self.other_nodes().filter(|node| self.is_reachable(*node));
         let statuses = self.peer_status.lock();
         let lost = reachable.filter_map(|node| Some((node, statuses.get(&node)?.lost_generation)));
@@ -128,7 +129,7 @@ pub(crate) struct LatestDataGeneration {
 
 impl LatestDataGeneration {
     /// Whether this generation is later than `other` or competes with it, and so may have commits that it lacks.
-    pub(crate) fn is_later_or_rival(self, other: ClusterGeneration) -> bool {
+    pub(crate) fn is_newer_or_conflicting(self, other: ClusterGeneration) -> bool {
         let is_rival =
             |held: ClusterGeneration| held.generation == other.generation && held != other;
         self.generation > other.generation || self.full_id.is_some_and(is_rival)

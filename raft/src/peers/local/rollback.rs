@@ -12,7 +12,7 @@ use crate::store::{KvStore, StoreContent};
 
 /// Which part of this member, its store or its incarnation, is older than the other members' record of it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum OutdatedPart {
+pub(crate) enum OutdatedLocalState {
     /// The store was restored from a backup: a later incarnation has run since.
     Store,
     /// The running incarnation is outdated: a clone of this machine has a higher number, or no member was reachable
@@ -37,7 +37,7 @@ impl LocalState {
 
     /// Whether the local store has no record of `last_active`, an incarnation of this member that voted or published
     /// sessions. The store then lacks that incarnation's votes and acknowledgements.
-    pub(crate) fn store_missed_incarnation(&self, last_active: Incarnation) -> bool {
+    pub(crate) fn store_predates_incarnation(&self, last_active: Incarnation) -> bool {
         let suspected = self.suspected_rollback;
         let is_hidden = suspected.is_some_and(|range| range.contains(last_active));
         let is_later = last_active > self.store_incarnation.unwrap_or(self.incarnation);
@@ -48,7 +48,7 @@ impl LocalState {
     /// needs no check.
     pub(crate) fn needs_rollback_check(&self) -> bool {
         self.store_incarnation.is_some()
-            && self.roster.current().members().len() > 2
+            && self.member_list.current().members().len() > 2
             && !*self.rollback_checked.get()
     }
 
@@ -80,7 +80,7 @@ impl LocalState {
 
     /// Waits up to `timeout` for the rollback check. Returns whether the store and the incarnation are confirmed as
     /// current. Cancel safe.
-    pub(crate) async fn is_confirmed_current(&self, timeout: Duration) -> bool {
+    pub(crate) async fn wait_until_confirmed_up_to_date(&self, timeout: Duration) -> bool {
         let check = self.wait_for_rollback_check();
         let checked =
             !self.needs_rollback_check() || tokio::time::timeout(timeout, check).await.is_ok();
@@ -88,16 +88,16 @@ impl LocalState {
     }
 
     /// Records that the store or the running incarnation is outdated.
-    pub(crate) fn mark_outdated(&self, what: OutdatedPart) {
+    pub(crate) fn mark_outdated(&self, what: OutdatedLocalState) {
         self.outdated.send(Some(what));
     }
 
     /// Waits until the store or the running incarnation is marked as outdated, and returns which. Cancel safe.
-    pub(crate) async fn wait_until_outdated(&self) -> OutdatedPart {
+    pub(crate) async fn wait_until_outdated(&self) -> OutdatedLocalState {
         let mut mark = self.outdated.subscribe();
         let known = mark.wait_for(Option::is_some).await;
         let known = known.ok().and_then(|mark| *mark);
-        known.unwrap_or(OutdatedPart::Incarnation)
+        known.unwrap_or(OutdatedLocalState::Incarnation)
     }
 
     /// Waits until the store is not marked as outdated. Cancel safe.
@@ -105,14 +105,14 @@ impl LocalState {
         let mut mark = self.outdated.subscribe();
         // The wait cannot fail, because `self` owns the sender.
         let _current = mark
-            .wait_for(|mark| *mark != Some(OutdatedPart::Store))
+            .wait_for(|mark| *mark != Some(OutdatedLocalState::Store))
             .await;
     }
 
     /// Clears the outdated mark of the store, after its content has been replaced.
     pub(crate) fn clear_outdated_store(&self) {
         self.outdated.send_if_modified(|mark| {
-            let was_outdated = *mark == Some(OutdatedPart::Store);
+            let was_outdated = *mark == Some(OutdatedLocalState::Store);
             *mark = mark.filter(|_| !was_outdated);
             was_outdated
         });

@@ -36,7 +36,7 @@ pub(crate) fn pair_with_witness(local_id: NodeId) -> LocalState {
 fn store_is_outdated_only_if_it_missed_a_later_incarnation() {
     let mut local = pair_with_witness(NodeId(1));
     local.incarnation = Incarnation(9);
-    let unseen = |local: &LocalState, number| local.store_missed_incarnation(Incarnation(number));
+    let unseen = |local: &LocalState, number| local.store_predates_incarnation(Incarnation(number));
     assert!(unseen(&local, 10) && !unseen(&local, 9) && !unseen(&local, 8));
     local.store_incarnation = Some(Incarnation(7));
     assert!(unseen(&local, 10) && unseen(&local, 8));
@@ -103,7 +103,7 @@ fn member_list_without_the_local_member_or_with_duplicate_ids_is_rejected() {
         limits: Limits::default(),
     };
     let refused = |plan| LocalState::new(&plan, Incarnation(1), Clock::start()).unwrap_err();
-    let members = local.roster.current().members().to_vec();
+    let members = local.member_list.current().members().to_vec();
     assert!(matches!(
         refused(plan(NodeId(9), members.clone())),
         StartError::NotAMember(NodeId(9))

@@ -33,7 +33,7 @@ impl ControlStatePublisher {
         let (local, generation) = (&self.local, self.generation);
         let version = MembershipVersion { generation, index };
         local.set_cluster_version(state.cluster_version());
-        local.roster.update(state.members(), version);
+        local.member_list.update(state.members(), version);
         if let Some(removal) = state.members().removal(local.member.id) {
             local.record_removal(removal.into());
         }
@@ -86,15 +86,15 @@ impl ControlInstance {
             }),
             journal.clone(),
         )
-        .with_probe(local.group_observer(ControlGroup::NAME, cluster_generation.to_wire()));
-        let (snapshot, end) = (machine.shared_snapshot(), machine.drop_signal());
+        .with_observer(local.group_observer(ControlGroup::NAME, cluster_generation.to_wire()));
+        let (snapshot, end) = (machine.shared_snapshot(), machine.sender_closed_on_drop());
         let log = LogStore::durable(recovered, journal.clone());
         let clients = ClientFactory {
             local: Arc::clone(local),
             transport: Arc::clone(&control.peers),
             id,
             generation: cluster_generation.to_wire(),
-            witness_order: WitnessSendGate::new(log.watch_synced()),
+            witness_send_gate: WitnessSendGate::new(log.watch_synced()),
         };
         let running = RaftInstance::start(clients, machine, log, started_with_data).await?;
         Ok(Self {

@@ -21,7 +21,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const LIST_FULL_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The result of one attempt to commit the data kept from discarded control group logs (quarantine) to the current log.
-pub(super) enum HandoverOutcome {
+pub(super) enum DivergedDataOutcome {
     /// All readable quarantined data was transferred. Holds the records that this build cannot decode.
     Complete(Vec<QuarantinedGeneration>),
     /// The current generation's list of candidate configurations is full. Holds the quarantined data, with the
@@ -38,7 +38,7 @@ pub(super) async fn wait_until_caught_up(running: &RaftInstance<ControlGroup>) {
 
 /// Waits until an operator drops a candidate configuration from the `committed` state, at most for
 /// `LIST_FULL_RETRY_INTERVAL`.
-pub(super) async fn wait_for_candidate_space(mut committed: watch::Receiver<ControlState>) {
+pub(super) async fn wait_for_candidate_config_slot(mut committed: watch::Receiver<ControlState>) {
     let full = committed.get_and_update().candidates().len();
     let freed = committed.wait_for(|state| state.candidates().len() < full);
     // The handover is retried after a timeout too.
@@ -48,42 +48,42 @@ pub(super) async fn wait_for_candidate_space(mut committed: watch::Receiver<Cont
 /// Proposes all quarantined data that `winner`, the state of the current cluster generation, may lack, and retries
 /// until each proposal has an outcome. Configurations transferred earlier are not sent again, even if an operator has
 /// dropped them.
-pub(super) async fn hand_over_quarantine(
+pub(super) async fn propose_diverged_data(
     control: &Proposer<ControlGroup>,
     mut quarantine: Vec<QuarantinedGeneration>,
     winner: &ControlState,
-) -> HandoverOutcome {
+) -> DivergedDataOutcome {
     #[cfg(feature = "mutants")]
     if crate::mutants::is_enabled(crate::mutants::Mutant::QuarantineDropped) {
-        return HandoverOutcome::Complete(Vec::new());
+        return DivergedDataOutcome::Complete(Vec::new());
     }
     for lost in &mut quarantine {
-        let result = hand_over_generation(control, lost, winner).await;
-        if let Err(CandidateListFull { count, bytes }) = result {
+        let result = propose_diverged_generation(control, lost, winner).await;
+        if let Err(CandidateConfigListFull { count, bytes }) = result {
             tracing::error!(
                 count,
                 bytes,
                 "the candidate list is full: configurations of a superseded cluster \
                  generation stay quarantined on this node until candidates are dropped"
             );
-            return HandoverOutcome::CandidatesFull(quarantine);
+            return DivergedDataOutcome::CandidatesFull(quarantine);
         }
     }
     quarantine.retain(|lost| lost.decode_state().is_none());
-    HandoverOutcome::Complete(quarantine)
+    DivergedDataOutcome::Complete(quarantine)
 }
 
 /// Error: the list of configurations kept for an operator's review is full, with `count` entries of `bytes` in total.
-struct CandidateListFull {
+struct CandidateConfigListFull {
     count: u64,
     bytes: u64,
 }
 
-async fn hand_over_generation(
+async fn propose_diverged_generation(
     control: &Proposer<ControlGroup>,
     quarantine: &mut QuarantinedGeneration,
     winner: &ControlState,
-) -> Result<(), CandidateListFull> {
+) -> Result<(), CandidateConfigListFull> {
     let member = &control.local.member;
     let Some(lost) = quarantine.decode_state() else {
         return Ok(());
@@ -102,7 +102,7 @@ async fn hand_over_generation(
         }
         let outcome = propose_until_committed(control, &command).await;
         if let ControlOutcome::CandidatesFull { count, bytes } = outcome {
-            return Err(CandidateListFull { count, bytes });
+            return Err(CandidateConfigListFull { count, bytes });
         }
         tracing::warn!(%outcome, lineage = %quarantine.cluster_generation, "handed over a commit of a superseded generation");
         quarantine.handed_over.insert(checksum);

@@ -49,7 +49,7 @@ pub struct ClusterGenerationStatus {
     /// Whether the store is empty and the member is still looking for a cluster generation to join or bootstrap.
     pub has_empty_store: bool,
     /// What decides whose log survives if both nodes forced quorum; `None` unless this node is the leader.
-    pub rank: Option<GenerationRank>,
+    pub conflict_precedence: Option<GenerationRank>,
     /// Whether commits are refused because both nodes forced quorum, and this one may have to give up its log.
     pub is_frozen: bool,
     /// The number of control group logs that this node gave up, and whose data is not yet committed to the current log.
@@ -58,8 +58,8 @@ pub struct ClusterGenerationStatus {
     pub quarantine_bytes: usize,
     /// Whether configurations from a log that this node gave up cannot be committed for an operator's review, because
     /// the list of such candidates is full. An operator must drop some.
-    pub candidates_full: bool,
+    pub is_candidate_config_list_full: bool,
     /// The other voter of a two-member cluster, if it has restarted with an empty store. Its former vote is permanently
     /// lost.
-    pub lost_voter: Option<NodeId>,
+    pub voter_with_empty_store: Option<NodeId>,
 }

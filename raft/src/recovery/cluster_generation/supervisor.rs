@@ -14,7 +14,7 @@ use super::request::{
 use super::task::{ClusterGenerationTask, GenerationEnd, reported_generations};
 use crate::consensus::propose::Proposer;
 use crate::group::{ControlGroup, MemberId};
-use crate::peers::local::OutdatedPart;
+use crate::peers::local::OutdatedLocalState;
 use crate::recovery::bootstrap::{describe_join_wait, may_bootstrap};
 use crate::recovery::data_loss::DataLossReporter;
 use crate::store::{
@@ -77,7 +77,7 @@ impl ControlSupervisor {
     ) -> String {
         let mut pending_reply: ForceQuorumReplySender = None;
         let local = &self.control.local;
-        let mut store_is_behind = local.store_is_behind;
+        let mut store_is_behind = local.is_store_outdated;
         loop {
             let cluster_generation = match self.stored_generation(&recovered) {
                 Some(cluster_generation) => cluster_generation,
@@ -114,11 +114,11 @@ impl ControlSupervisor {
             }
             let mut task = ClusterGenerationTask::new(self, &instance, quarantine);
             let end = if is_outdated {
-                GenerationEnd::Outdated(OutdatedPart::Store)
+                GenerationEnd::Outdated(OutdatedLocalState::Store)
             } else {
                 task.run(channels).await
             };
-            let quarantine = task.into_quarantine();
+            let quarantine = task.into_diverged_generations();
             self.control.slot.set_instance(None);
             let transition = self.leave_generation(end, (instance, is_sole_voter), quarantine);
             match transition.await {
@@ -167,7 +167,7 @@ impl ControlSupervisor {
                 Some(data_loss.unwrap_or_else(|| describe_join_wait(local, &hello_replies)));
             let generations = reported_generations(local, &hello_replies);
             if let Some(best) = generations.into_iter().max() {
-                if local.had_later_generation(best.cluster_generation) {
+                if local.has_held_newer_generation(best.cluster_generation) {
                     continue;
                 }
                 return best.cluster_generation;
@@ -188,12 +188,12 @@ impl ControlSupervisor {
 
     /// Stores `quarantine`, the data of superseded cluster generations that is still to be transferred. A failure is
     /// only logged, because transferring a configuration twice is harmless.
-    pub(super) fn store_quarantine(
+    pub(super) fn store_diverged_data(
         &self,
         quarantine: &[QuarantinedGeneration],
     ) -> impl Future<Output = ()> + Send + 'static {
         let journal = self.journal.clone();
-        let change = crate::store::quarantine_change(quarantine);
+        let change = crate::store::quarantine_record_change(quarantine);
         async move {
             let written = match change {
                 Ok(change) => journal.write(vec![change]).await,
@@ -220,11 +220,11 @@ impl ControlSupervisor {
             GenerationEnd::ForceQuorum(request) => {
                 return self.force_quorum(request, instance, quarantine).await;
             }
-            GenerationEnd::Outdated(OutdatedPart::Incarnation) => {
+            GenerationEnd::Outdated(OutdatedLocalState::Incarnation) => {
                 let _held = self.shut_down_instance(instance).await?;
                 return Err(SUPERSEDED_INCARNATION_MESSAGE.to_owned());
             }
-            GenerationEnd::Outdated(OutdatedPart::Store) => {
+            GenerationEnd::Outdated(OutdatedLocalState::Store) => {
                 tracing::error!(
                     store_of = instance.running.id.incarnation.0,
                     life = local.incarnation.0,
@@ -248,12 +248,12 @@ impl ControlSupervisor {
         };
         let held = self.shut_down_instance(instance).await?;
         if to != current {
-            local.roster.reset_version(to.generation);
+            local.member_list.reset_version(to.generation);
         }
         let had_data = !held.is_empty();
         let from = (keeps_data && had_data).then_some(current);
         let transition = held.step_down(member, from, to, quarantine);
-        let recovered = self.write_transition(transition).await?;
+        let recovered = self.write_generation_transition(transition).await?;
         local.record_generation_change((current, had_data), to);
         // Clear the mark only now that the outdated content is replaced.
         local.clear_outdated_store();
@@ -283,7 +283,7 @@ impl ControlSupervisor {
         // `None` is not expected: the request is rejected earlier if this node has no data.
         let no_data = "no data to force quorum with";
         let transition = transition.transpose().ok_or(no_data)?;
-        let recovered = self.write_transition(transition).await?;
+        let recovered = self.write_generation_transition(transition).await?;
         let founded = forced_quorum.cluster_generation;
         local.record_generation_change((founded, true), founded);
         // By forcing quorum, the operator has declared the local store current.
@@ -316,7 +316,7 @@ impl ControlSupervisor {
         let held = instance.shut_down(is_disk_blocked).await?;
         // Entries may have arrived and been acknowledged just before the shutdown.
         if (was_initialized || !held.is_empty()) && id.incarnation == local.incarnation {
-            local.record_left_generation(cluster_generation);
+            local.record_abandoned_generation(cluster_generation);
         }
         Ok(held)
     }
@@ -330,7 +330,9 @@ impl ControlSupervisor {
         let local = &self.control.local;
         // Skip past any generation whose data the other node has lost, because it joins no earlier one.
         let latest = ClusterGeneration {
-            generation: cluster_generation.generation.max(local.lost_generation()),
+            generation: cluster_generation
+                .generation
+                .max(local.highest_generation_lost_by_peer()),
             ..cluster_generation
         };
         ForcedQuorum {
@@ -342,7 +344,7 @@ impl ControlSupervisor {
         }
     }
 
-    async fn write_transition(
+    async fn write_generation_transition(
         &self,
         transition: std::io::Result<(Vec<StoreChange>, StoreContent<ControlGroup>)>,
     ) -> Result<StoreContent<ControlGroup>, String> {

@@ -16,7 +16,8 @@ use types::{Instant, MembershipVersion, NodeId};
 
 use super::instance::ControlInstance;
 use super::quarantine::{
-    HandoverOutcome, hand_over_quarantine, wait_for_candidate_space, wait_until_caught_up,
+    DivergedDataOutcome, propose_diverged_data, wait_for_candidate_config_slot,
+    wait_until_caught_up,
 };
 use super::request::{
     ClusterGenerationStatus, ForceQuorumError, ForceQuorumRequest, StepDownOffer,
@@ -26,7 +27,7 @@ use crate::consensus::health::Health;
 use crate::consensus::instance::RaftInstance;
 use crate::group::{ControlGroup, MemberId};
 use crate::network::send_step_down_request;
-use crate::peers::local::OutdatedPart;
+use crate::peers::local::OutdatedLocalState;
 use crate::recovery::bootstrap::join_or_bootstrap;
 use crate::store::QuarantinedGeneration;
 
@@ -51,7 +52,7 @@ pub(super) enum GenerationEnd {
     /// The Raft instance has stopped, with a reason for the operator.
     Failed(String),
     /// The store or the running incarnation is outdated: other members know a later incarnation of this member.
-    Outdated(OutdatedPart),
+    Outdated(OutdatedLocalState),
 }
 
 /// An event that wakes the event loop of a cluster generation: the result of one of its pending futures.
@@ -61,7 +62,7 @@ enum Wakeup {
     HelloReplies(Vec<HelloReply>, watch::Receiver<Vec<HelloReply>>),
     ProposalsDrained(OwnedRwLockWriteGuard<()>),
     StepDownEvent(Event),
-    HandedOver(HandoverOutcome),
+    HandedOver(DivergedDataOutcome),
     /// Retry committing the configurations of a given-up log, because the operator's review list may have space again.
     RetryHandover,
 }
@@ -118,7 +119,7 @@ impl<'a> ClusterGenerationTask<'a> {
         }
     }
 
-    pub(super) fn into_quarantine(mut self) -> Vec<QuarantinedGeneration> {
+    pub(super) fn into_diverged_generations(mut self) -> Vec<QuarantinedGeneration> {
         self.unreadable_quarantine.append(&mut self.quarantine);
         self.unreadable_quarantine
     }
@@ -144,7 +145,7 @@ impl<'a> ClusterGenerationTask<'a> {
                 reason = running.wait_until_stopped() => Some(GenerationEnd::Failed(reason)),
                 // A store initialized by this incarnation holds nothing from an earlier one, so it cannot be outdated.
                 what = control.local.wait_until_outdated() => {
-                    let is_obsolete = what == OutdatedPart::Store && self.has_fresh_store();
+                    let is_obsolete = what == OutdatedLocalState::Store && self.has_fresh_store();
                     if is_obsolete {
                         control.local.clear_outdated_store();
                     }
@@ -197,12 +198,12 @@ impl<'a> ClusterGenerationTask<'a> {
         let view = ClusterGenerationStatus {
             cluster_generation: Some(self.cluster_generation),
             has_empty_store: false,
-            rank: self.step_down_machine.rank(),
-            is_frozen: self.step_down_machine.is_frozen(),
+            conflict_precedence: self.step_down_machine.rank(),
+            is_frozen: self.step_down_machine.are_proposals_blocked(),
             quarantined_generations: self.quarantine.len(),
             quarantine_bytes: newest.map_or(0, QuarantinedGeneration::restore_size_bytes),
-            candidates_full: self.candidates_full,
-            lost_voter: self.lost_voter,
+            is_candidate_config_list_full: self.candidates_full,
+            voter_with_empty_store: self.lost_voter,
         };
         self.supervisor.status.send_if_changed(view);
     }
@@ -217,8 +218,8 @@ impl<'a> ClusterGenerationTask<'a> {
         } else if !self.has_data() {
             ForceQuorumError::NoData
         } else if health == Health::Ok
-            && !self.step_down_machine.is_frozen()
-            && !local.peer_lost_later_data(self.cluster_generation)
+            && !self.step_down_machine.are_proposals_blocked()
+            && !local.has_peer_lost_newer_generation(self.cluster_generation)
         {
             if self.running.is_voter() {
                 ForceQuorumError::HasQuorum
@@ -254,7 +255,7 @@ impl<'a> ClusterGenerationTask<'a> {
     fn on_wakeup(&mut self, wakeup: Wakeup, work: &PendingWork<'a>) -> Option<GenerationEnd> {
         match wakeup {
             Wakeup::Joined | Wakeup::RetryHandover => {
-                self.start_quarantine_handover(work);
+                self.start_proposing_diverged_data(work);
                 None
             }
             Wakeup::Tick => {
@@ -270,7 +271,7 @@ impl<'a> ClusterGenerationTask<'a> {
                 self.handle_hello_replies(&replies, work)
             }
             // The freeze ended before the proposals in flight had completed.
-            Wakeup::ProposalsDrained(_) if !self.step_down_machine.is_frozen() => None,
+            Wakeup::ProposalsDrained(_) if !self.step_down_machine.are_proposals_blocked() => None,
             Wakeup::ProposalsDrained(guard) => {
                 self.gate_guard = Some(guard);
                 match self.leader_commit_index() {
@@ -282,10 +283,10 @@ impl<'a> ClusterGenerationTask<'a> {
                 }
             }
             Wakeup::StepDownEvent(event) => self.handle_event(event, work),
-            Wakeup::HandedOver(HandoverOutcome::Complete(unreadable)) => {
+            Wakeup::HandedOver(DivergedDataOutcome::Complete(unreadable)) => {
                 self.candidates_full = false;
                 self.quarantine.clear();
-                let stored = self.supervisor.store_quarantine(&unreadable);
+                let stored = self.supervisor.store_diverged_data(&unreadable);
                 self.unreadable_quarantine = unreadable;
                 work.push(Box::pin(async move {
                     stored.await;
@@ -293,14 +294,14 @@ impl<'a> ClusterGenerationTask<'a> {
                 }));
                 None
             }
-            Wakeup::HandedOver(HandoverOutcome::CandidatesFull(left)) => {
+            Wakeup::HandedOver(DivergedDataOutcome::CandidatesFull(left)) => {
                 self.candidates_full = true;
                 self.quarantine = left;
-                let stored = self.supervisor.store_quarantine(&self.quarantine);
+                let stored = self.supervisor.store_diverged_data(&self.quarantine);
                 let states = self.supervisor.publisher.states.subscribe();
                 work.push(Box::pin(async move {
                     stored.await;
-                    wait_for_candidate_space(states).await;
+                    wait_for_candidate_config_slot(states).await;
                     Wakeup::RetryHandover
                 }));
                 None
@@ -308,7 +309,7 @@ impl<'a> ClusterGenerationTask<'a> {
         }
     }
 
-    fn start_quarantine_handover(&self, work: &PendingWork<'a>) {
+    fn start_proposing_diverged_data(&self, work: &PendingWork<'a>) {
         if self.quarantine.is_empty() {
             return;
         }
@@ -318,7 +319,7 @@ impl<'a> ClusterGenerationTask<'a> {
         work.push(Box::pin(async move {
             wait_until_caught_up(&running).await;
             let winner: Arc<ControlState> = committed.get();
-            Wakeup::HandedOver(hand_over_quarantine(control, quarantine, &winner).await)
+            Wakeup::HandedOver(propose_diverged_data(control, quarantine, &winner).await)
         }));
     }
 
@@ -344,12 +345,12 @@ impl<'a> ClusterGenerationTask<'a> {
         if !all_seen && local.clock.now() - self.started_at < MEMBER_LIST_GRACE_PERIOD {
             return;
         }
-        let roster = &local.roster;
+        let roster = &local.member_list;
         let generation = self.cluster_generation.generation;
         let applied = self.running.applied_index().unwrap_or_default();
         let at = |index| MembershipVersion { generation, index };
         let last = at(committed.max(applied));
-        let seed_version = roster.seed_version_if_current();
+        let seed_version = roster.bootstrap_version_if_unchanged();
         let Some(reported) = seed_version.filter(|reported| *reported > last) else {
             return;
         };

@@ -51,7 +51,7 @@ pub(super) fn is_new_generation_due(
         // A voter holds the state of the old generation, so it goes first.
         return unhealthy_for >= delay;
     }
-    let view = local.roster.current();
+    let view = local.member_list.current();
     let mut others = view.nodes().filter(|node| node.id != local.member.id);
     let reply_of = |node: NodeId| replies.iter().find(|reply| reply.node == u32::from(node.0));
     let no_node_has_state =

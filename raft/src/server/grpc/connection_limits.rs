@@ -23,7 +23,7 @@ const MAX_CONNECTIONS_PER_IP: usize = 32;
 pub(super) const MAX_ANONYMOUS_CONNECTIONS: usize = 64;
 /// The total limit of connections with a member certificate from non-member addresses: members behind NAT, or stolen
 /// certificates.
-const MAX_UNLISTED_CONNECTIONS: usize = 64;
+const MAX_NON_MEMBER_ADDRESS_CONNECTIONS: usize = 64;
 /// The delay after `accept` fails, usually for lack of file descriptors, which an immediate retry would not fix.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -100,7 +100,8 @@ impl ConnectionLimiter {
         let connections = open.by_id.values();
         let own = connections.filter(|it| it.source_ip == source_ip).count();
         let is_admitted = own < MAX_CONNECTIONS_PER_IP
-            && (members.contains(&source_ip) || open.find_slot(&members, source_ip, false));
+            && (members.contains(&source_ip)
+                || open.make_room_for_connection(&members, source_ip, false));
         if !is_admitted {
             let all = open.by_id.len();
             drop(open);
@@ -143,7 +144,7 @@ impl OpenConnections {
     /// pool. If the pool is full, evicts the oldest connection of the network with the most slots, or else of the
     /// address with the most slots in the client's own network. So no client can lock out the others. Returns whether a
     /// slot is free.
-    fn find_slot(
+    fn make_room_for_connection(
         &mut self,
         members: &BTreeSet<IpAddr>,
         from: IpAddr,
@@ -156,7 +157,7 @@ impl OpenConnections {
         let pool = self.by_id.iter().filter(|(_, it)| alike(it));
         let slots: Vec<_> = pool.map(|(number, it)| (*number, it.source_ip)).collect();
         let limit = if is_authenticated {
-            MAX_UNLISTED_CONNECTIONS
+            MAX_NON_MEMBER_ADDRESS_CONNECTIONS
         } else {
             MAX_ANONYMOUS_CONNECTIONS
         };
@@ -227,8 +228,9 @@ impl ConnectionPermit {
             return false;
         };
         let (from, was_authenticated) = (connection.source_ip, connection.is_authenticated);
-        let may_stay =
-            was_authenticated || members.contains(&from) || open.find_slot(&members, from, true);
+        let may_stay = was_authenticated
+            || members.contains(&from)
+            || open.make_room_for_connection(&members, from, true);
         if let Some(connection) = open.by_id.get_mut(&self.connection_id) {
             connection.is_authenticated = may_stay;
         }
@@ -358,7 +360,7 @@ mod tests {
                     .filter(ConnectionPermit::mark_authenticated)
             })
             .collect();
-        assert_eq!(thieves.len(), MAX_UNLISTED_CONNECTIONS);
+        assert_eq!(thieves.len(), MAX_NON_MEMBER_ADDRESS_CONNECTIONS);
         assert!(
             thieves.iter().all(ConnectionPermit::mark_authenticated),
             "authenticating again needs no second slot"

@@ -8,7 +8,7 @@ use std::time::Duration;
 use raft_state::CertificateRecord;
 use rustls::pki_types::CertificateDer;
 
-use crate::network::grpc::tls::record_for_chain;
+use crate::network::grpc::tls::certificate_record_of_chain;
 use crate::peers::local::LocalState;
 
 /// The lifetime limit of a non-member's connection. It exceeds the timeout of a join request.
@@ -22,14 +22,14 @@ pub(super) struct ClientIdentity {
 impl ClientIdentity {
     pub(super) fn new(local: Arc<LocalState>, chain: &[CertificateDer<'_>]) -> Self {
         Self {
-            certificate: record_for_chain(&local, chain),
+            certificate: certificate_record_of_chain(&local, chain),
             local,
         }
     }
 
     /// Whether the member list accepts the client's certificate.
     pub(super) fn is_member(&self) -> bool {
-        let view = self.local.roster.current();
+        let view = self.local.member_list.current();
         self.certificate
             .is_some_and(|presented| view.accepts_certificate(presented))
     }
@@ -37,7 +37,7 @@ impl ClientIdentity {
     /// Completes once `NON_MEMBER_TIMEOUT` has passed and the client is not a member. A joining client may become one
     /// meanwhile, and a member may be removed later.
     pub(super) async fn wait_until_expired(self) {
-        let mut roster = self.local.roster.watch();
+        let mut roster = self.local.member_list.watch();
         tokio::time::sleep(NON_MEMBER_TIMEOUT).await;
         while self.is_member() {
             if roster.changed().await.is_err() {

@@ -52,7 +52,7 @@ pub(crate) async fn serve_grpc(
 ) {
     let local = Arc::clone(&service.server.local);
     let limiter = ConnectionLimiter::new(move || {
-        let view = local.roster.current();
+        let view = local.member_list.current();
         let addresses = view.members().iter().flat_map(|member| &member.addresses);
         addresses.map(SocketAddr::ip).collect::<BTreeSet<_>>()
     });
@@ -104,7 +104,7 @@ async fn accept_tls(
     let reason = match tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting).await {
         Ok(Ok(stream)) => return apply_client_limits(stream, local),
         Ok(Err(error)) => {
-            let member = from.and_then(|from| only_member_at(&local, from.ip()));
+            let member = from.and_then(|from| unique_member_with_address(&local, from.ip()));
             if let (Some(member), Some(reason)) = (member, tls_rejection_reason(&error)) {
                 local.record_rejection(member, &reason);
             }
@@ -130,8 +130,8 @@ fn apply_client_limits(
 }
 
 /// The other member with the IP `address`, if exactly one has it.
-fn only_member_at(local: &LocalState, address: IpAddr) -> Option<NodeId> {
-    let view = local.roster.current();
+fn unique_member_with_address(local: &LocalState, address: IpAddr) -> Option<NodeId> {
+    let view = local.member_list.current();
     let members = view.members().iter();
     let others = members.filter(|member| member.id != local.member.id);
     let mut there = others.filter(|member| member.addresses.iter().any(|at| at.ip() == address));

@@ -18,7 +18,7 @@ use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 use tower::{Layer, Service};
 
 use super::buffered_body::BufferedBody;
-use crate::network::grpc::tls::record_for_chain;
+use crate::network::grpc::tls::certificate_record_of_chain;
 use crate::peers::local::LocalState;
 
 /// The gRPC path of the join request, the only one that needs no client certificate.
@@ -69,8 +69,14 @@ impl RequestLimitLayer {
         }
         let connection = request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>();
         let presented = connection.and_then(TlsConnectInfo::peer_certs);
-        match presented.and_then(|chain| record_for_chain(&self.local, &chain)) {
-            Some(presented) if self.local.roster.current().accepts_certificate(presented) => {
+        match presented.and_then(|chain| certificate_record_of_chain(&self.local, &chain)) {
+            Some(presented)
+                if self
+                    .local
+                    .member_list
+                    .current()
+                    .accepts_certificate(presented) =>
+            {
                 CallerKind::Member
             }
             Some(_) => CallerKind::JoiningNode,

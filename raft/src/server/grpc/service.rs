@@ -1,4 +1,4 @@
-//! The gRPC services: they check certificates and delegate to the [`Server`] or the [`Issuer`].
+//! The gRPC services: they check certificates and delegate to the [`Server`] or the [`CertificateIssuer`].
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use raft_state::CertificateRecord;
 use tonic::{Request, Response, Status, Streaming};
 use types::NodeId;
 
-use crate::membership::join::issuer::Issuer;
+use crate::membership::join::issuer::CertificateIssuer;
 use crate::network::grpc::status::{from_status, to_status};
 use crate::network::grpc::tls::{
-    TlsContext, check_listed_certificate, client_chain, record_for_chain,
+    TlsContext, certificate_record_of_chain, check_listed_certificate, client_chain,
 };
 use crate::peers::removal::RemovalNotice;
 use crate::plan::{Member, MemberKind};
@@ -31,7 +31,7 @@ pub(crate) struct GrpcService {
     /// The TLS credentials. If present, each sender's certificate is checked.
     pub(crate) tls: Option<TlsContext>,
     /// Admits members and signs certificates; `None` without the CA key.
-    pub(crate) issuer: Option<Arc<Issuer>>,
+    pub(crate) issuer: Option<Arc<CertificateIssuer>>,
 }
 
 /// An authenticated sender and its certificate, kept to re-check each later message of a stream.
@@ -72,11 +72,11 @@ impl GrpcService {
         let Some(presented) = checked.certificate else {
             return Ok(());
         };
-        let view = self.server.local.roster.current();
+        let view = self.server.local.member_list.current();
         check_listed_certificate(&view, &checked.sender, presented)
     }
 
-    async fn open_append(
+    async fn serve_append_stream(
         &self,
         mut request: Request<Streaming<Message>>,
     ) -> Result<BoxStream<'static, Result<Reply, Status>>, Status> {
@@ -103,12 +103,13 @@ impl GrpcService {
     }
 
     /// How and when the sender of `request` was removed, if its certificate belongs to a removed or replaced member.
-    fn removal_of_sender(&self, request: &Request<HelloRequest>) -> Option<RemovalNotice> {
+    fn removal_notice_for_sender(&self, request: &Request<HelloRequest>) -> Option<RemovalNotice> {
         self.tls.as_ref()?;
         let source = NodeId(u8::try_from(request.get_ref().source).ok()?);
-        let fingerprint = record_for_chain(&self.server.local, &client_chain(request))?.fingerprint;
-        let view = self.server.local.roster.current();
-        view.removal_of(source, fingerprint)
+        let fingerprint =
+            certificate_record_of_chain(&self.server.local, &client_chain(request))?.fingerprint;
+        let view = self.server.local.member_list.current();
+        view.removal_notice_for(source, fingerprint)
     }
 
     fn member_by_id(&self, source: u32) -> Result<Member, Status> {
@@ -116,7 +117,7 @@ impl GrpcService {
         self.server.member(node).map_err(to_status)
     }
 
-    fn issuer(&self) -> Result<&Issuer, Status> {
+    fn issuer(&self) -> Result<&CertificateIssuer, Status> {
         self.issuer.as_deref().ok_or_else(|| {
             let name = &self.server.local.member.name;
             Status::unimplemented(format!("{name} cannot add members: use another node"))
@@ -145,7 +146,8 @@ impl Peering for GrpcService {
     ) -> Result<Response<Self::AppendStream>, Status> {
         let service = self.clone();
         // Send the response headers at once; an error in the first request becomes the first reply.
-        let opened = futures::stream::once(async move { service.open_append(request).await });
+        let opened =
+            futures::stream::once(async move { service.serve_append_stream(request).await });
         let replies = opened.flat_map(|opened| match opened {
             Ok(replies) => replies,
             Err(status) => futures::stream::iter([Err(status)]).boxed(),
@@ -166,7 +168,7 @@ impl Peering for GrpcService {
     }
 
     async fn hello(&self, request: Request<HelloRequest>) -> Result<Response<HelloReply>, Status> {
-        if let Some(removal) = self.removal_of_sender(&request) {
+        if let Some(removal) = self.removal_notice_for_sender(&request) {
             return Ok(Response::new(self.server.removal_reply(removal)));
         }
         self.check_hello(&request)?;

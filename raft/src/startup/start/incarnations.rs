@@ -24,7 +24,7 @@ const FIRST_START_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct StartupIncarnations {
     /// The newest earlier incarnation (process run) of this member, according to the data directory and the other
     /// nodes.
-    pub(super) newest_earlier: Option<Incarnation>,
+    pub(super) latest_previous: Option<Incarnation>,
     /// This member's newest incarnation (process run) that voted or published sessions, according to the other nodes.
     pub(super) last_active: Option<Incarnation>,
     pub(super) current: Incarnation,
@@ -50,7 +50,7 @@ pub(super) async fn determine_incarnations(
     let current =
         next_incarnation(recorded.max(used), now, reported.newest, skip).map_err(unusable)?;
     Ok(StartupIncarnations {
-        newest_earlier: recorded.max(reported.last_active),
+        latest_previous: recorded.max(reported.last_active),
         last_active: reported.last_active,
         current,
         is_isolated: reported.is_isolated,

@@ -14,11 +14,11 @@ use crate::error::{StartError, StoreError};
 use crate::group::ControlGroup;
 use crate::peers::local::LocalState;
 use crate::plan::{ClusterPlan, StoreKind};
-use crate::startup::assembly::{DeferredStart, can_restore_from_peer};
+use crate::startup::assembly::{DeferredStoreReceiver, can_restore_from_peer};
 use crate::store::{
     DiskStore, KvStore, ReopeningStore, StoreContent, SuspectedRollback, check_disk_writable,
     ensure_startup_space, is_disk_fault, last_incarnation, mark_outdated, open_or_replace,
-    read_copy, record_incarnation, reserve_space, unwritable_error,
+    read_store_without_writing, record_incarnation, reserve_space, unwritable_error,
 };
 
 /// The location and settings of the control group's store.
@@ -50,7 +50,7 @@ impl StoreOpener {
             Err(error) if is_disk_fault(&error) && self.path.is_dir() => error,
             Err(error) => return Err(error),
         };
-        match read_copy(&self.path, self.kind) {
+        match read_store_without_writing(&self.path, self.kind) {
             Ok(recovered) => Ok((None, recovered)),
             Err(error) => {
                 let error: &(dyn std::error::Error + 'static) = &error;
@@ -83,7 +83,7 @@ impl StoreOpener {
             open_or_replace(path, self.kind, incarnation, !self.is_restorable)?;
         // Once the store records this incarnation, the next start could no longer detect that it was outdated.
         if let Some(owner) = recovered.owner
-            && local.store_is_behind
+            && local.is_store_outdated
             && recovered.is_sole_voter(local.member.id)
         {
             mark_outdated(path, owner).map_err(unusable)?;
@@ -104,7 +104,7 @@ impl StoreOpener {
         self,
         opened: Option<DiskStore>,
         local: Arc<LocalState>,
-    ) -> (ReopeningStore, Option<DeferredStart>) {
+    ) -> (ReopeningStore, Option<DeferredStoreReceiver>) {
         let (path, kind) = (self.path.clone(), self.kind);
         if let Some(store) = opened {
             return (ReopeningStore::new(path, kind, store), None);

@@ -53,7 +53,7 @@ impl SledEngine {
         };
         engine.part_counts = engine.count_parts()?;
         // Besides the data file, sled writes its settings and replaces its snapshot file; sync those too.
-        files::sync_all_in(directory)?;
+        files::sync_directory_and_files(directory)?;
         Ok(engine)
     }
 

@@ -107,7 +107,7 @@ impl<S: KvStore> StoreWriter<S> {
     /// Performs writes until every journal has been dropped.
     pub(super) async fn run(mut self) {
         self.await_writable().await;
-        self.publish_headroom();
+        self.publish_disk_space();
         loop {
             // Cancel safe: a job or tick is dequeued only when its branch is selected. Ticks come first, because the
             // queue may never be empty.
@@ -219,7 +219,7 @@ impl<S: KvStore> StoreWriter<S> {
             result => return result,
         };
         let since = self.clock.now();
-        self.publish_blocked(since, &fault);
+        self.publish_blocked_write(since, &fault);
         let is_full = matches!(fault, StoreError::NoSpace { .. });
         if is_full {
             tracing::error!(
@@ -236,7 +236,7 @@ impl<S: KvStore> StoreWriter<S> {
         let result = loop {
             match call(&mut self.store) {
                 Err(error) if is_transient(&error) => {
-                    self.publish_blocked(since, &error);
+                    self.publish_blocked_write(since, &error);
                     // A tick that was already queued only makes this retry an early one.
                     if self.ticks.recv().await.is_none() || self.queue.is_closed() {
                         return Err(error);
@@ -245,7 +245,7 @@ impl<S: KvStore> StoreWriter<S> {
                 result => break result,
             }
         };
-        self.publish_headroom();
+        self.publish_disk_space();
         result?;
         let waited_s = (self.clock.now() - since).as_secs();
         if is_full {
@@ -276,7 +276,7 @@ impl<S: KvStore> StoreWriter<S> {
     fn handle_tick(&mut self) {
         let now = self.clock.now();
         if now - self.space_checked_at >= SPACE_CHECK_INTERVAL {
-            self.publish_headroom();
+            self.publish_disk_space();
         }
         let is_idle = !std::mem::take(&mut self.wrote_since_tick) && self.queue.is_empty();
         if self.has_deletions
@@ -298,7 +298,7 @@ impl<S: KvStore> StoreWriter<S> {
     }
 
     /// Publishes the free disk space, and clears any blocked-write report.
-    fn publish_headroom(&mut self) {
+    fn publish_disk_space(&mut self) {
         self.publish_health(None);
     }
 
@@ -307,7 +307,7 @@ impl<S: KvStore> StoreWriter<S> {
         let log = |error: &StoreError| tracing::debug!(%error, "cannot determine free disk space");
         let headroom = self.store.headroom().inspect_err(log).ok();
         self.health.send_modify(|health| {
-            health.headroom = headroom;
+            health.disk_space = headroom;
             health.blocked_write = blocked;
         });
     }
@@ -321,7 +321,7 @@ impl<S: KvStore> StoreWriter<S> {
     }
 
     /// Publishes that `error` has blocked all writes from `since` on.
-    fn publish_blocked(&mut self, since: Instant, error: &StoreError) {
+    fn publish_blocked_write(&mut self, since: Instant, error: &StoreError) {
         let needed_bytes = if let StoreError::NoSpace { needed_bytes, .. } = error {
             *needed_bytes
         } else {

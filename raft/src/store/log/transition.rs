@@ -53,7 +53,9 @@ impl QuarantinedGeneration {
 }
 
 /// The store change that replaces the quarantine record with `quarantine`, or deletes it if that is empty.
-pub(crate) fn quarantine_change(quarantine: &[QuarantinedGeneration]) -> io::Result<StoreChange> {
+pub(crate) fn quarantine_record_change(
+    quarantine: &[QuarantinedGeneration],
+) -> io::Result<StoreChange> {
     if quarantine.is_empty() {
         return Ok(StoreChange::Delete(StoreKey::Quarantine));
     }
@@ -183,7 +185,7 @@ pub(crate) struct StoppedInstanceData {
 }
 
 /// A change of cluster generation in the store: the batch to write, and the resulting content.
-pub(crate) type StoreTransition = (Vec<StoreChange>, StoreContent<ControlGroup>);
+pub(crate) type GenerationTransition = (Vec<StoreChange>, StoreContent<ControlGroup>);
 
 impl StoppedInstanceData {
     pub(crate) fn capture(
@@ -227,7 +229,7 @@ impl StoppedInstanceData {
 
     /// The control state after applying the whole log, including uncommitted entries, which a client may have seen
     /// reported as committed.
-    pub(crate) fn state_with_whole_log(&self) -> ControlState {
+    pub(crate) fn state_including_uncommitted(&self) -> ControlState {
         state_at_index(self.snapshot.as_ref(), &self.log, Some(u64::MAX))
     }
 
@@ -236,7 +238,7 @@ impl StoppedInstanceData {
     /// later.
     pub(crate) fn committed_revision(&self) -> Revision {
         if self.replaced_indexes.is_some() {
-            let state = self.state_with_whole_log();
+            let state = self.state_including_uncommitted();
             let last_forced = state.forced_quorums().iter().next_back();
             return last_forced.map_or_else(Revision::default, |last| last.revision);
         }
@@ -262,11 +264,11 @@ impl StoppedInstanceData {
         incarnation: Incarnation,
         forced_quorum: &ForcedQuorum,
         quarantine: Vec<QuarantinedGeneration>,
-    ) -> io::Result<Option<StoreTransition>> {
+    ) -> io::Result<Option<GenerationTransition>> {
         let Some(last) = self.last_log_id() else {
             return Ok(None);
         };
-        let mut state = self.state_with_whole_log();
+        let mut state = self.state_including_uncommitted();
         // Record the forced quorum in the initial snapshot, so that a crash cannot separate the two.
         state.apply(&ControlCommand::RecordForcedQuorum(forced_quorum.clone()));
         // Start a new state generation. The other node may force quorum too, and neither may rejoin the old one, whose
@@ -284,11 +286,11 @@ impl StoppedInstanceData {
         };
         let mut log = self.log.clone();
         let mut changes = log.purge_up_to(last.index());
-        log.unreplicated.reset_after(last.index());
+        log.unreplicated.mark_unreplicated_after(last.index());
         if let Some(replaced) = &self.replaced_indexes {
             changes.extend(replaced.iter().copied().map(delete_entry));
             changes.extend(log.unreplicated.store_changes()?);
-            changes.push(quarantine_change(&quarantine)?);
+            changes.push(quarantine_record_change(&quarantine)?);
         }
         let cluster_generation = encode(&forced_quorum.cluster_generation)?;
         let snapshot = encode_snapshot::<ControlGroup>(&meta, &state)?;
@@ -321,17 +323,17 @@ impl StoppedInstanceData {
         from: Option<ClusterGeneration>,
         to: ClusterGeneration,
         mut quarantine: Vec<QuarantinedGeneration>,
-    ) -> io::Result<StoreTransition> {
+    ) -> io::Result<GenerationTransition> {
         let mut changes: Vec<_> = self.log.indexes().map(delete_entry).collect();
         if let Some(cluster_generation) = from {
-            let state = self.state_with_whole_log();
+            let state = self.state_including_uncommitted();
             quarantine.push(QuarantinedGeneration {
                 cluster_generation,
                 evicted_configs: raft_state::evicted_configs(self.log.commands(), state.history()),
                 handed_over: BTreeSet::new(),
                 state: state.encode().map_err(io::Error::other)?,
             });
-            changes.push(quarantine_change(&quarantine)?);
+            changes.push(quarantine_record_change(&quarantine)?);
         }
         let owner = encode(&member.incarnation)?;
         changes.push(StoreChange::Put(StoreKey::OwnerIncarnation, owner));

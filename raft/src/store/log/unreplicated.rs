@@ -19,12 +19,12 @@ use crate::group::{ControlGroup, Entry, Group, LogId, command_of};
 
 /// The minimum size that a configuration commit counts as towards the limit on unreplicated commits. This bounds their
 /// number, because an operator must review each one.
-const MIN_COMMIT_BYTES: usize = 16 << 10;
+const MIN_ACCOUNTED_COMMIT_BYTES: usize = 16 << 10;
 
 /// The bytes that `entry` counts towards the limit on unreplicated commits; 0 unless it commits a configuration.
-fn counted_bytes<G: Group>(entry: &Entry<G>) -> usize {
+fn accounted_commit_bytes<G: Group>(entry: &Entry<G>) -> usize {
     let text = command_of::<G>(entry).and_then(G::config_size);
-    text.map_or(0, |bytes| bytes.max(MIN_COMMIT_BYTES))
+    text.map_or(0, |bytes| bytes.max(MIN_ACCOUNTED_COMMIT_BYTES))
 }
 
 /// The purged configuration entries that no other node is known to have, and the log index from which entries count as
@@ -43,7 +43,8 @@ impl<G: Group> UnreplicatedCommits<G> {
         if crate::mutants::is_enabled(crate::mutants::Mutant::UnreplicatedCommitsPurged) {
             return false;
         }
-        let stays = counted_bytes::<G>(&entry) > 0 && entry.index() >= self.first_unreplicated;
+        let stays =
+            accounted_commit_bytes::<G>(&entry) > 0 && entry.index() >= self.first_unreplicated;
         if stays {
             self.entries.insert(entry.index(), entry);
         }
@@ -51,7 +52,7 @@ impl<G: Group> UnreplicatedCommits<G> {
     }
 
     /// Marks all indexes after `last` as unreplicated, because a new cluster generation writes different entries there.
-    pub(super) fn reset_after(&mut self, last: u64) {
+    pub(super) fn mark_unreplicated_after(&mut self, last: u64) {
         self.first_unreplicated = self.first_unreplicated.min(last.saturating_add(1));
     }
 
@@ -138,12 +139,12 @@ impl<G: Group> super::LogStore<G> {
 
     /// The number of configuration commits, purged or not, that no other node is known to have, if they take `limit`
     /// bytes or more. The limit is needed because quarantine stores them all in one record.
-    pub(crate) fn unreplicated_count_at_limit(&self, limit: usize) -> Option<u64> {
+    pub(crate) fn unreplicated_commit_count_if_over_limit(&self, limit: usize) -> Option<u64> {
         let log = self.log.read();
         let first = log.unreplicated.first_unreplicated;
         let purged = log.unreplicated.entries.range(first..);
         let unreplicated = purged.chain(log.entries.range(first..));
-        let weights = unreplicated.map(|(_, entry)| counted_bytes::<G>(entry));
+        let weights = unreplicated.map(|(_, entry)| accounted_commit_bytes::<G>(entry));
         let weights = weights.filter(|weight| *weight > 0);
         let (count, bytes) = weights.fold((0, 0_usize), |(count, bytes), weight| {
             (count + 1, bytes.saturating_add(weight))

@@ -30,7 +30,7 @@ pub(super) struct DiskModel {
 
 /// How much unsynced data a simulated power loss discards.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum UnsyncedLoss {
+pub(super) enum UnsyncedDataLoss {
     /// All unsynced data is lost.
     Everything,
     /// A random part of the unsynced data is lost, chosen with this seed.
@@ -74,10 +74,10 @@ impl DiskModel {
     }
 
     /// Writes to `target` the content that `root` would have after a power loss at this moment.
-    pub(super) fn write_crash_image(&self, loss: UnsyncedLoss, target: &Path) {
+    pub(super) fn write_crash_image(&self, loss: UnsyncedDataLoss, target: &Path) {
         let mut rng = match loss {
-            UnsyncedLoss::Everything => None,
-            UnsyncedLoss::Random(seed) => Some(SeededRng(seed)),
+            UnsyncedDataLoss::Everything => None,
+            UnsyncedDataLoss::Random(seed) => Some(SeededRng(seed)),
         };
         self.write_directory(&self.root, file_identity(&self.root), &mut rng, target);
     }
@@ -112,7 +112,7 @@ impl DiskModel {
             } else {
                 let synced = disk.files.get(&id).cloned().unwrap_or_default();
                 let later = live.map(|path| fs::read(path).unwrap());
-                fs::write(target, mix_blocks(synced, later, rng)).unwrap();
+                fs::write(target, content_after_power_loss(synced, later, rng)).unwrap();
             }
         }
     }
@@ -125,7 +125,11 @@ fn is_sled_snapshot_file(path: &Path) -> bool {
 
 /// Returns a file's content after a power loss: each block is chosen at random from the `synced` or the `later`
 /// version.
-fn mix_blocks(synced: Vec<u8>, later: Option<Vec<u8>>, rng: &mut Option<SeededRng>) -> Vec<u8> {
+fn content_after_power_loss(
+    synced: Vec<u8>,
+    later: Option<Vec<u8>>,
+    rng: &mut Option<SeededRng>,
+) -> Vec<u8> {
     const BLOCK_BYTES: usize = 4096;
     let (Some(later), Some(rng)) = (later, rng) else {
         return synced;

@@ -3,7 +3,7 @@
 use super::{STORE_KINDS, fast_temp_dir, put_dummy_entry};
 use crate::error::StoreError;
 use crate::store::DiskStore;
-use crate::store::keyspace::{Headroom, KvStore};
+use crate::store::keyspace::{DiskSpace, KvStore};
 
 #[test]
 fn write_on_a_full_disk_has_no_effect_and_succeeds_once_space_is_freed() {
@@ -26,7 +26,7 @@ fn write_on_a_full_disk_has_no_effect_and_succeeds_once_space_is_freed() {
                 panic!("{error}");
             };
             assert_eq!((named, *needed_bytes), (&path, u64::MAX));
-            let Headroom {
+            let DiskSpace {
                 free_bytes: free,
                 total_bytes,
                 min_free_bytes,
@@ -49,7 +49,7 @@ fn write_on_a_full_disk_has_no_effect_and_succeeds_once_space_is_freed() {
 }
 
 #[test]
-fn rebuild_may_use_the_reserved_disk_space() {
+fn store_rebuild_may_use_the_reserved_disk_space() {
     for kind in STORE_KINDS {
         let directory = fast_temp_dir();
         let path = directory.path().join("store");

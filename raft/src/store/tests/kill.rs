@@ -34,7 +34,7 @@ fn last_written_index(store: &DiskStore) -> u64 {
 
 /// The child process of the other tests in this module. Does nothing in a normal test run.
 #[test]
-fn a_process_writes_until_it_is_killed() {
+fn child_process_writes_to_the_store_until_killed() {
     let Some(store_path) = std::env::var_os(STORE_PATH_ENV) else {
         return;
     };

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use super::disk_model::{DiskModel, UnsyncedLoss};
+use super::disk_model::{DiskModel, UnsyncedDataLoss};
 use super::{STORE_KINDS, SeededRng, fast_temp_dir};
 use crate::plan::StoreKind;
 use crate::store::DiskStore;
@@ -13,7 +13,7 @@ use crate::store::keyspace::{KvStore, StoreChange, StoreKey};
 /// A copy of the disk after a simulated power loss, with the numbers of acknowledged and of issued writes at that time.
 struct CrashImage {
     directory: PathBuf,
-    loss: UnsyncedLoss,
+    loss: UnsyncedDataLoss,
     acknowledged_writes: u64,
     issued_writes: u64,
 }
@@ -32,8 +32,8 @@ impl CrashRecorder {
         let mut all = self.images.borrow_mut();
         let number = all.len();
         for loss in [
-            UnsyncedLoss::Everything,
-            UnsyncedLoss::Random(u64::try_from(number).unwrap() + 1),
+            UnsyncedDataLoss::Everything,
+            UnsyncedDataLoss::Random(u64::try_from(number).unwrap() + 1),
         ] {
             let directory = into.join(format!("cut-{number}-{loss:?}"));
             disk_model.write_crash_image(loss, &directory);
@@ -161,7 +161,7 @@ fn acknowledged_writes_survive_power_loss_during_repeated_reopening() {
 }
 
 #[test]
-fn acknowledged_writes_survive_power_loss_during_rebuild() {
+fn acknowledged_writes_survive_power_loss_during_a_store_rebuild() {
     for kind in STORE_KINDS {
         with_power_loss_at_each_sync(kind, |path, cuts| {
             let mut store = DiskStore::open(path, kind).unwrap();

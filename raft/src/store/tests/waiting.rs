@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use super::{STORE_KINDS, fast_temp_dir, put_dummy_entry};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
-use crate::store::keyspace::{Headroom, KvStore, StoreChange, StoreKey};
+use crate::store::keyspace::{DiskSpace, KvStore, StoreChange, StoreKey};
 use crate::store::{DiskStore, Journal, MemoryStore, StorageHealth};
 
 /// The timeout for any wait in the full-disk tests. The clock is paused, so it takes no real time.
@@ -75,14 +75,14 @@ impl<S: KvStore> KvStore for FaultyStore<S> {
         self.store.damaged_error(reason)
     }
 
-    fn headroom(&self) -> Result<Headroom, StoreError> {
+    fn headroom(&self) -> Result<DiskSpace, StoreError> {
         let disk = self.disk_state.lock();
         let free_bytes = if disk.is_full {
             3
         } else {
             50 - disk.used_bytes
         };
-        Ok(Headroom {
+        Ok(DiskSpace {
             free_bytes,
             total_bytes: 100,
             min_free_bytes: 5,
@@ -180,7 +180,7 @@ async fn writes_wait_in_order_until_disk_space_is_freed() {
 
     let waits = full.blocked_write.unwrap();
     assert_eq!(waits.needed_bytes, 7);
-    assert_eq!(full.headroom.unwrap().free_bytes, 3);
+    assert_eq!(full.disk_space.unwrap().free_bytes, 3);
     assert!(waits.error.starts_with("no room for the store (test)"));
     tokio::time::sleep(Duration::from_mins(10)).await;
     assert!(!first.is_finished() && !later.is_finished());
@@ -206,7 +206,7 @@ async fn writes_wait_in_order_until_disk_space_is_freed() {
     let room = rig
         .wait_for_health(|health| health.blocked_write.is_none())
         .await
-        .headroom;
+        .disk_space;
     assert_eq!(room.unwrap().free_percent(), 50);
 }
 
@@ -231,7 +231,7 @@ async fn each_engine_resumes_writing_after_disk_space_is_freed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn full_disk_triggers_exactly_one_immediate_rebuild() {
+async fn full_disk_triggers_exactly_one_immediate_store_compaction() {
     let rig = JournalFixture::new(MemoryStore::default());
     rig.disk_state.lock().rebuild_frees_space = true;
     rig.set_disk_full(true);
@@ -311,7 +311,7 @@ async fn store_damage_while_waiting_for_space_is_permanent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rebuild_check_runs_when_idle_after_deletions_and_is_rate_limited() {
+async fn store_compaction_check_runs_when_idle_after_deletions_and_is_rate_limited() {
     let rig = JournalFixture::new(MemoryStore::default());
     let rebuilds = || rig.disk_state.lock().rebuilds;
     rig.journal.write(vec![put_dummy_entry(0)]).await.unwrap();

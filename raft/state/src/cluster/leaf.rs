@@ -45,7 +45,7 @@ impl IndexEntry {
 
 impl Leaf {
     /// Creates an empty leaf with capacity for the content of `other`, because adjacent leaves have similar sizes.
-    pub(super) fn sized_like(other: &Self) -> Self {
+    pub(super) fn with_capacity_of(other: &Self) -> Self {
         Self {
             slots: Vec::with_capacity(other.slots.len()),
             bytes: Vec::with_capacity(other.bytes.len() - other.unreferenced_bytes),

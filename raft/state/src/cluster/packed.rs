@@ -34,9 +34,9 @@ impl PackedChange<'_> {
     }
 
     /// The change's rank: its owner's epoch (period in the active role) and its version. The higher rank wins.
-    pub fn rank(&self) -> (Epoch, u32) {
+    pub fn epoch_and_version(&self) -> (Epoch, u32) {
         // The bytes were validated when they were received, so decoding cannot fail.
-        record::read_rank(&mut Reader::new(self.body)).unwrap_or_default()
+        record::read_epoch_and_version(&mut Reader::new(self.body)).unwrap_or_default()
     }
 
     /// Whether the change creates or updates the session, rather than deleting it.
@@ -47,7 +47,7 @@ impl PackedChange<'_> {
     /// The session's [`SessionId::fingerprint`], or zero if the change deletes the session.
     pub(super) fn fingerprint(&self) -> u64 {
         if self.is_live() {
-            self.id.fingerprint(self.rank())
+            self.id.fingerprint(self.epoch_and_version())
         } else {
             0
         }

@@ -49,23 +49,23 @@ const SAME_PROTOCOL: u16 = 1 << 11;
 const IS_ESTABLISHED: u16 = 1 << 12;
 const HAS_TENANT: u16 = 1 << 13;
 const HAS_TCP_STATE: u16 = 1 << 14;
-const HAS_PEERING: u16 = 1 << 15;
+const HAS_SVR_STATE: u16 = 1 << 15;
 
 /// Appends the encoding of `change`, without its session ID, to `out`.
 pub(super) fn write_change(change: &SessionChange, out: &mut Vec<u8>) {
-    let (epoch, version) = change.rank();
+    let (epoch, version) = change.epoch_and_version();
     put_varint(out, epoch.0);
     put_varint(out, version.into());
     match change {
         SessionChange::Put(record) => {
             out.push(TAG_LIVE);
-            write_live(record, out);
+            write_live_session(record, out);
         }
         SessionChange::Remove { .. } => out.push(TAG_DELETED),
     }
 }
 
-fn write_live(record: &SessionRecord, out: &mut Vec<u8>) {
+fn write_live_session(record: &SessionRecord, out: &mut Vec<u8>) {
     let flags = flags_of(record);
     let lacks = |flag| flags & flag == 0;
     out.extend_from_slice(&flags.to_le_bytes());
@@ -131,7 +131,7 @@ fn flags_of(record: &SessionRecord) -> u16 {
         (IS_ESTABLISHED, record.established),
         (HAS_TENANT, record.tenant.is_some()),
         (HAS_TCP_STATE, record.tcp.is_some()),
-        (HAS_PEERING, record.peering.is_some()),
+        (HAS_SVR_STATE, record.peering.is_some()),
     ]
     .into_iter()
     .filter(|(_, holds)| *holds)
@@ -144,7 +144,7 @@ fn put_endpoint(out: &mut Vec<u8>, endpoint: Endpoint) {
 }
 
 /// Reads the (epoch, version) at the start of an encoded change.
-pub(super) fn read_rank(reader: &mut Reader<'_>) -> Option<(Epoch, u32)> {
+pub(super) fn read_epoch_and_version(reader: &mut Reader<'_>) -> Option<(Epoch, u32)> {
     let epoch = Epoch(reader.read_varint()?);
     let version = u32::try_from(reader.read_varint()?).ok()?;
     Some((epoch, version))
@@ -153,7 +153,7 @@ pub(super) fn read_rank(reader: &mut Reader<'_>) -> Option<(Epoch, u32)> {
 /// Whether the encoded change `body` is a live session rather than a deletion.
 pub(super) fn is_live(body: &[u8]) -> bool {
     let mut reader = Reader::new(body);
-    read_rank(&mut reader).is_some() && reader.read_u8() == Some(TAG_LIVE)
+    read_epoch_and_version(&mut reader).is_some() && reader.read_u8() == Some(TAG_LIVE)
 }
 
 /// Decodes a `body` that [`write_change`] produced for session `id`. Returns `None` if it is malformed.
@@ -163,10 +163,12 @@ pub(super) fn decode_change(
     names: &mut NameInterner,
 ) -> Option<SessionChange> {
     let mut reader = Reader::new(body);
-    let (epoch, version) = read_rank(&mut reader)?;
+    let (epoch, version) = read_epoch_and_version(&mut reader)?;
     let mut change = match reader.read_u8()? {
         TAG_DELETED => SessionChange::Remove { id, epoch, version },
-        TAG_LIVE => SessionChange::Put(read_live(id, (epoch, version), &mut reader, names)?),
+        TAG_LIVE => {
+            SessionChange::Put(read_live_session(id, (epoch, version), &mut reader, names)?)
+        }
         _ => return None,
     };
     let extensions = Extensions::parse(reader.remaining())?;
@@ -178,7 +180,7 @@ pub(super) fn decode_change(
     Some(change)
 }
 
-fn read_live(
+fn read_live_session(
     id: SessionId,
     (epoch, version): (Epoch, u32),
     reader: &mut Reader<'_>,
@@ -188,11 +190,11 @@ fn read_live(
     let owner = NodeId(reader.read_u8()?);
     let protocol = Protocol(reader.read_u8()?);
     let reverse_protocol =
-        flags.derived_or_read(SAME_PROTOCOL, protocol, || reader.read_u8().map(Protocol))?;
+        flags.read_unless_omitted(SAME_PROTOCOL, protocol, || reader.read_u8().map(Protocol))?;
     let tcp = flags.read_if_set(HAS_TCP_STATE, || decode_tcp_state(reader.read_u8()?))?;
     let ingress = read_interface_id(reader)?;
     let forward_egress = read_interface_id(reader)?;
-    let reverse_egress = flags.derived_or_read(REVERSE_EGRESS_IS_INGRESS, ingress, || {
+    let reverse_egress = flags.read_unless_omitted(REVERSE_EGRESS_IS_INGRESS, ingress, || {
         read_interface_id(reader)
     })?;
     let [src, dst, reverse_src, reverse_dst] = read_endpoints(reader, flags)?;
@@ -224,7 +226,7 @@ fn read_live(
         opened_unix_ms: reader.read_varint()?,
         service: names.intern(reader.read_text()?),
         tenant: flags.read_if_set(HAS_TENANT, || Some(names.intern(reader.read_text()?)))?,
-        peering: flags.read_if_set(HAS_PEERING, || {
+        peering: flags.read_if_set(HAS_SVR_STATE, || {
             peering::read_peering(reader, names).map(Box::new)
         })?,
     })
@@ -239,7 +241,7 @@ impl RecordFlags {
     }
 
     /// Returns `derived` if `flag` is set, which marks the field as omitted from the encoding; otherwise calls `read`.
-    fn derived_or_read<T>(
+    fn read_unless_omitted<T>(
         self,
         flag: u16,
         derived: T,
@@ -270,8 +272,10 @@ impl RecordFlags {
 fn read_endpoints(reader: &mut Reader<'_>, flags: RecordFlags) -> Option<[Endpoint; 4]> {
     let mut read = |family| read_endpoint(reader, flags.has(family));
     let (src, dst) = (read(FORWARD_SRC_V6)?, read(FORWARD_DST_V6)?);
-    let reverse_src = flags.derived_or_read(REVERSE_SRC_IS_DST, dst, || read(REVERSE_SRC_V6))?;
-    let reverse_dst = flags.derived_or_read(REVERSE_DST_IS_SRC, src, || read(REVERSE_DST_V6))?;
+    let reverse_src =
+        flags.read_unless_omitted(REVERSE_SRC_IS_DST, dst, || read(REVERSE_SRC_V6))?;
+    let reverse_dst =
+        flags.read_unless_omitted(REVERSE_DST_IS_SRC, src, || read(REVERSE_DST_V6))?;
     Some([src, dst, reverse_src, reverse_dst])
 }
 
@@ -284,8 +288,8 @@ fn read_next_hops(
 ) -> Option<[IpAddr; 2]> {
     let [dst, src] = ends;
     let mut read = |family| reader.read_address(flags.has(family));
-    let forward = flags.derived_or_read(FORWARD_HOP_IS_DST, dst, || read(FORWARD_HOP_V6))?;
-    let reverse = flags.derived_or_read(REVERSE_HOP_IS_SRC, src, || read(REVERSE_HOP_V6))?;
+    let forward = flags.read_unless_omitted(FORWARD_HOP_IS_DST, dst, || read(FORWARD_HOP_V6))?;
+    let reverse = flags.read_unless_omitted(REVERSE_HOP_IS_SRC, src, || read(REVERSE_HOP_V6))?;
     Some([forward, reverse])
 }
 

@@ -16,9 +16,9 @@ use super::packed::{PackedChange, PackedChanges};
 const MAX_TOMBSTONES: usize = 64;
 /// Number of a shard's newest tombstones that a node republishes to a new state generation. This leaves space for those
 /// of other nodes and of sessions that end meanwhile.
-const REPUBLISHED_TOMBSTONES: usize = MAX_TOMBSTONES / 4;
+const MAX_REPUBLISHED_TOMBSTONES: usize = MAX_TOMBSTONES / 4;
 /// The size below which a leaf of the session table is merged with an adjacent leaf that is also small.
-const SPARSE_LEAF_CHANGES: usize = leaf::MAX_LEAF_CHANGES / 4;
+const LEAF_MERGE_THRESHOLD: usize = leaf::MAX_LEAF_CHANGES / 4;
 /// The key of the first leaf, so that it covers every ID below the second leaf.
 const LOWEST_ID: SessionId = SessionId(0);
 
@@ -61,7 +61,7 @@ impl Shard {
         // Split a full leaf at the new ID. Ascending IDs then produce full leaves, even when several processors
         // interleave.
         if leaf.last_id() < Some(id) {
-            let next = Leaf::sized_like(leaf);
+            let next = Leaf::with_capacity_of(leaf);
             return self.add_leaf(id, next, change);
         }
         let leaf = Arc::make_mut(leaf);
@@ -95,7 +95,11 @@ impl Shard {
 
     /// Whether the tombstone of `id` is among the newest, which other nodes may not have received.
     pub(super) fn has_recent_tombstone(&self, id: SessionId) -> bool {
-        let mut recent = self.tombstones.iter().rev().take(REPUBLISHED_TOMBSTONES);
+        let mut recent = self
+            .tombstones
+            .iter()
+            .rev()
+            .take(MAX_REPUBLISHED_TOMBSTONES);
         recent.any(|it| *it == id)
     }
 
@@ -115,7 +119,7 @@ impl Shard {
             0 => {
                 self.leaves.remove(&lowest);
             }
-            1..SPARSE_LEAF_CHANGES => self.merge_sparse_leaves(lowest),
+            1..LEAF_MERGE_THRESHOLD => self.merge_sparse_leaves(lowest),
             _ => {}
         }
     }
@@ -131,7 +135,7 @@ impl Shard {
                 continue;
             };
             let len = |lowest| self.leaves.get(lowest).map_or(0, |leaf| leaf.len());
-            if len(&left) + len(&right) < 2 * SPARSE_LEAF_CHANGES
+            if len(&left) + len(&right) < 2 * LEAF_MERGE_THRESHOLD
                 && let Some(right) = self.leaves.remove(&right)
                 && let Some(left) = self.leaves.get_mut(&left)
             {

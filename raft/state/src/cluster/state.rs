@@ -5,8 +5,8 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 use types::{
-    Digest, Epoch, Giid, MacAddr, NeighborRecord, NodeId, SessionChange, SessionId, SessionRecord,
-    ShardDigest,
+    Epoch, Giid, MacAddr, NeighborRecord, NodeId, SessionChange, SessionId, SessionRecord,
+    SessionTableDigest, ShardDigest,
 };
 
 use super::command::{Batch, Incarnation, StateCommand, StateOutcome};
@@ -48,7 +48,7 @@ impl ClusterState {
 
     fn apply_batch(&mut self, batch: &Batch) -> StateOutcome {
         let batch_id = (batch.incarnation, batch.sequence);
-        if self.last_batch(batch.proposer) >= Some(batch_id) {
+        if self.last_applied_batch(batch.proposer) >= Some(batch_id) {
             return StateOutcome::Duplicate;
         }
         self.last_batches.insert(batch.proposer, batch_id);
@@ -80,7 +80,7 @@ impl ClusterState {
     }
 
     /// The incarnation (process run) and sequence number of the last batch of session changes applied from `proposer`.
-    pub fn last_batch(&self, proposer: NodeId) -> Option<(Incarnation, u64)> {
+    pub fn last_applied_batch(&self, proposer: NodeId) -> Option<(Incarnation, u64)> {
         self.last_batches.get(&proposer).copied()
     }
 
@@ -105,7 +105,7 @@ impl ClusterState {
     }
 
     /// The per-shard digests of the live sessions, which are updated with every change.
-    pub fn digest(&self) -> Digest {
+    pub fn digest(&self) -> SessionTableDigest {
         self.sessions.digest()
     }
 
@@ -115,16 +115,16 @@ impl ClusterState {
     }
 
     /// The ID and (epoch, version) of each live session in the given shards ([`SessionId::shard`]).
-    pub fn ranks_in(
+    pub fn session_versions_in_shards(
         &self,
         shards: impl IntoIterator<Item = usize>,
     ) -> impl Iterator<Item = (SessionId, (Epoch, u32))> {
-        self.sessions.ranks_in(shards)
+        self.sessions.session_versions_in_shards(shards)
     }
 
     /// The (epoch, version) of session `id`, if it is live.
-    pub fn live_rank(&self, id: SessionId) -> Option<(Epoch, u32)> {
-        self.sessions.live_rank(id)
+    pub fn live_session_version(&self, id: SessionId) -> Option<(Epoch, u32)> {
+        self.sessions.live_session_version(id)
     }
 
     /// Every neighbour, in an order that is the same on all nodes.
@@ -139,8 +139,8 @@ impl ClusterState {
     }
 
     /// The (epoch, version) of session `id`, if it is live or has a tombstone.
-    pub fn rank(&self, id: SessionId) -> Option<(Epoch, u32)> {
-        self.sessions.rank(id)
+    pub fn session_version(&self, id: SessionId) -> Option<(Epoch, u32)> {
+        self.sessions.session_version(id)
     }
 
     /// Whether the state has neither sessions nor tombstones.
@@ -158,8 +158,8 @@ impl ClusterState {
         let mut names = NameInterner::default();
         self.sessions
             .changes()
-            .filter(|change| match other.rank(change.id()) {
-                Some(known) => known < change.rank(),
+            .filter(|change| match other.session_version(change.id()) {
+                Some(known) => known < change.epoch_and_version(),
                 None => change.is_live() || self.sessions.has_recent_tombstone(change.id()),
             })
             .filter_map(move |change| change.unpack(&mut names))

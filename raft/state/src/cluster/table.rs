@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use types::{
-    DIGEST_SHARDS as SHARDS, Digest, Epoch, SessionChange, SessionId, SessionRecord, ShardDigest,
+    DIGEST_SHARDS as SHARDS, Epoch, SessionChange, SessionId, SessionRecord, SessionTableDigest,
+    ShardDigest,
 };
 
 use super::names::NameInterner;
@@ -54,7 +55,7 @@ impl ReplicatedSessions {
         };
         // Check before writing, so that an unchanged leaf is not copied.
         let known = shard.get(id);
-        if known.is_some_and(|known| known.rank() >= change.rank()) {
+        if known.is_some_and(|known| known.epoch_and_version() >= change.epoch_and_version()) {
             return false;
         }
         let old = known.filter(PackedChange::is_live).map(change_checksum);
@@ -125,12 +126,16 @@ impl ReplicatedSessions {
     }
 
     /// The (epoch, version) of session `id`, if it is live or has a tombstone.
-    pub(super) fn rank(&self, id: SessionId) -> Option<(Epoch, u32)> {
-        Some(self.latest_change(id)?.rank())
+    pub(super) fn session_version(&self, id: SessionId) -> Option<(Epoch, u32)> {
+        Some(self.latest_change(id)?.epoch_and_version())
     }
 
-    pub(super) fn live_rank(&self, id: SessionId) -> Option<(Epoch, u32)> {
-        Some(self.latest_change(id).filter(PackedChange::is_live)?.rank())
+    pub(super) fn live_session_version(&self, id: SessionId) -> Option<(Epoch, u32)> {
+        Some(
+            self.latest_change(id)
+                .filter(PackedChange::is_live)?
+                .epoch_and_version(),
+        )
     }
 
     pub(super) const fn len(&self) -> usize {
@@ -154,15 +159,15 @@ impl ReplicatedSessions {
         (sum, total) == (self.checksum, self.total_digest)
     }
 
-    pub(super) fn digest(&self) -> Digest {
-        Digest::from_shards(self.shards.iter().map(|shard| shard.digest))
+    pub(super) fn digest(&self) -> SessionTableDigest {
+        SessionTableDigest::from_shards(self.shards.iter().map(|shard| shard.digest))
     }
 
     pub(super) const fn total_digest(&self) -> ShardDigest {
         self.total_digest
     }
 
-    pub(super) fn ranks_in(
+    pub(super) fn session_versions_in_shards(
         &self,
         shards: impl IntoIterator<Item = usize>,
     ) -> impl Iterator<Item = (SessionId, (Epoch, u32))> {
@@ -170,7 +175,7 @@ impl ReplicatedSessions {
         chosen
             .flat_map(|shard| shard.iter())
             .filter(PackedChange::is_live)
-            .map(|known| (known.id(), known.rank()))
+            .map(|known| (known.id(), known.epoch_and_version()))
     }
 
     /// Rebuilds a table from the shards of a snapshot. Returns `None` if they are inconsistent.

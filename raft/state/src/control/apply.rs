@@ -49,7 +49,7 @@ impl ControlState {
                 generation: *generation,
                 bootstrap_node: *bootstrap_node,
                 incarnation: *incarnation,
-                cluster_generation_wire: self.cluster_generation_wire(),
+                cluster_generation_wire: self.encoded_cluster_generation(),
             }),
             ControlCommand::RaiseClusterVersion(version) => {
                 self.cluster_version = self.cluster_version.max(*version);
@@ -120,7 +120,7 @@ impl ControlState {
     fn unreplicated_revisions_at_risk(&self, bytes: usize) -> Option<u64> {
         let common = self.forced_quorums.iter().next_back();
         let common = common.map(|forced_quorum| forced_quorum.revision)?;
-        let forgotten = self.history.newest_evicted_by(bytes)?;
+        let forgotten = self.history.newest_revision_evicted_by_adding(bytes)?;
         let count = self.revision().0.saturating_sub(common.0);
         (forgotten > common).then_some(count)
     }
@@ -188,7 +188,7 @@ impl ControlState {
     ) -> ControlOutcome {
         if self.granted_port_blocks(node, address).len() == usize::from(held) && count > 0 {
             let blocks = self.port_blocks.entry(address).or_default();
-            let free: Vec<u16> = port_block::grant_order(node)
+            let free: Vec<u16> = port_block::block_grant_order(node)
                 .filter(|block| !blocks.contains_key(block))
                 .take(usize::from(count))
                 .collect();
@@ -249,7 +249,7 @@ impl ControlState {
 
     /// The current cluster generation, encoded as in RPC headers. A witness receives no forced quorum records, so the
     /// value stored with the state generation also counts.
-    fn cluster_generation_wire(&self) -> u64 {
+    fn encoded_cluster_generation(&self) -> u64 {
         let started = self.forced_quorums.iter().next_back();
         let started = started.map(|forced_quorum| forced_quorum.cluster_generation);
         let current = self.state_generation;

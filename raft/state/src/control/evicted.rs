@@ -28,7 +28,7 @@ pub fn evicted_configs<'a>(
     let mut ends = BTreeMap::<Revision, Vec<usize>>::new();
     let mut passed = BTreeSet::new();
     for commit in commands.filter_map(LoggedCommit::from_command) {
-        if kept.iter().any(|kept| commit.produced(kept)) {
+        if kept.iter().any(|kept| commit.has_result(kept)) {
             break;
         }
         let Some(revision) = commit.revision() else {
@@ -122,7 +122,7 @@ impl<'a> LoggedCommit<'a> {
     }
 
     /// Whether `record` is the result of this commit.
-    fn produced(&self, record: &ConfigRecord) -> bool {
+    fn has_result(&self, record: &ConfigRecord) -> bool {
         self.revision() == Some(record.revision)
             && (self.text, self.author, self.at_unix_ms)
                 == (&record.text, &record.author, record.at_unix_ms)
@@ -169,7 +169,7 @@ mod tests {
 
     /// Returns the configurations that `log` committed from index `begin` and later evicted, and those that
     /// `evicted_configs` recovers from that part of the log.
-    fn evicted_and_recovered(
+    fn evicted_and_recovered_configs(
         log: &[ControlCommand],
         begin: usize,
     ) -> (Vec<ConfigRecord>, Vec<ConfigRecord>) {
@@ -191,7 +191,7 @@ mod tests {
     fn evicted_configs_are_recovered_from_any_log_suffix() {
         let log = log_with_refused_commits();
         for begin in 0..log.len() {
-            let (made, found) = evicted_and_recovered(&log, begin);
+            let (made, found) = evicted_and_recovered_configs(&log, begin);
             // Whether the first remaining commit was refused may be undecidable.
             assert!(found.ends_with(&made), "{begin}: {found:?}");
             assert!(found.len() <= made.len() + 1, "{begin}: {found:?}");
@@ -213,7 +213,7 @@ mod tests {
                 state.apply(&command);
                 log.push(command);
             }
-            let (made, found) = evicted_and_recovered(&log, begin.min(log.len()));
+            let (made, found) = evicted_and_recovered_configs(&log, begin.min(log.len()));
             let mut rest = found.iter();
             for record in &made {
                 prop_assert!(rest.any(|found| found == record), "{record:?} of {found:?}");

@@ -45,7 +45,7 @@ impl ConfigHistory {
     }
 
     /// The newest revision that adding a configuration of `bytes` bytes would evict.
-    pub(super) fn newest_evicted_by(&self, bytes: usize) -> Option<Revision> {
+    pub(super) fn newest_revision_evicted_by_adding(&self, bytes: usize) -> Option<Revision> {
         let last = self.eviction_count(bytes).checked_sub(1)?;
         self.iter().nth(last).map(|record| record.revision)
     }

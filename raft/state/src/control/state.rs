@@ -217,7 +217,7 @@ impl ControlState {
     }
 
     /// The removed nodes that still own NAT port blocks, in ascending order.
-    pub fn removed_with_port_blocks(&self) -> Vec<NodeId> {
+    pub fn removed_nodes_owning_port_blocks(&self) -> Vec<NodeId> {
         let owners = self.port_blocks.values().flat_map(|it| it.values());
         let owners: std::collections::BTreeSet<NodeId> = owners.copied().collect();
         let removed = |node: &NodeId| self.members.removal(*node).is_some();

@@ -77,7 +77,7 @@ impl StepDownMachine {
     }
 
     /// Whether proposals are refused because this node may have to give up its Raft log for the peer's.
-    pub const fn is_frozen(&self) -> bool {
+    pub const fn are_proposals_blocked(&self) -> bool {
         !matches!(self.phase, Phase::AcceptingProposals)
     }
 
@@ -147,7 +147,7 @@ impl StepDownMachine {
     /// Accepts proposals again. This is always safe: replies still in flight carry the ID of an ended freeze and are
     /// ignored.
     fn resume_proposals(&mut self) -> Vec<Action> {
-        let was_frozen = self.is_frozen();
+        let was_frozen = self.are_proposals_blocked();
         self.phase = Phase::AcceptingProposals;
         let action = was_frozen.then_some(Action::ResumeProposals);
         action.into_iter().collect()

@@ -7,7 +7,7 @@ use types::{Epoch, Instant, PeerState, SwitchoverReason};
 use super::action::{Action, DetectionSource, DualActive, GroupReport, StateName, TransitionCause};
 use super::backup::BackupState;
 use super::dual_active::PeerMessage;
-use super::event::{MemberId, PeerClaim};
+use super::event::{HeartbeatState, MemberId};
 use super::{Group, Role};
 use crate::advert::{Advert, Priority};
 use crate::election::{self, ElectionResult};
@@ -29,7 +29,7 @@ impl Group {
         if !self.peer.is_advert_source(advert.source) || advert.priority == Priority::RELEASE {
             // A third-party router ends a simulated failure.
             let mut actions = self.end_simulated_failure();
-            actions.extend(self.elect_by_rfc(id, advert, now));
+            actions.extend(self.handle_advert_per_rfc9568(id, advert, now));
             return actions;
         }
         if let Some(silence) = self.simulated_failure {
@@ -46,12 +46,17 @@ impl Group {
             (Some(_) | None, Some(node)) => {
                 self.resolve_dual_active(id, PeerMessage::Advert(advert.priority, node), now)
             }
-            (Some(_) | None, None) => self.elect_by_rfc(id, advert, now),
+            (Some(_) | None, None) => self.handle_advert_per_rfc9568(id, advert, now),
         }
     }
 
     /// Handles a third-party or priority 0 advertisement by RFC 9568 §6.4.3. The group follows the member's result.
-    fn elect_by_rfc(&mut self, id: MemberId, advert: Advert, now: Instant) -> Vec<Action> {
+    fn handle_advert_per_rfc9568(
+        &mut self,
+        id: MemberId,
+        advert: Advert,
+        now: Instant,
+    ) -> Vec<Action> {
         let Some(member) = self.members.get_mut(usize::from(id.0)) else {
             return Vec::new();
         };
@@ -80,7 +85,7 @@ impl Group {
 
     pub(super) fn on_heartbeat_as_active(
         &mut self,
-        claim: PeerClaim,
+        claim: HeartbeatState,
         epoch: Epoch,
         now: Instant,
     ) -> Vec<Action> {
@@ -124,7 +129,7 @@ impl Group {
     /// Uptime alone never makes a node step down: the older node claims a higher epoch, and the other yields to that.
     /// So exactly one stays Active even if only one has the tie-breaker enabled, and whatever their clocks show,
     /// because both compare the same two start times.
-    fn compare_with_peer(&self, claim: &PeerClaim) -> Ordering {
+    fn compare_with_peer(&self, claim: &HeartbeatState) -> Ordering {
         let is_tie = (self.plan.priority, self.total_penalty()) == (claim.priority, claim.lost);
         let is_senior = self.plan.uptime_tiebreaker && self.plan.boot < claim.boot;
         if is_tie && is_senior && !self.is_simulating_failure() {
@@ -146,7 +151,10 @@ impl Group {
         };
         if seen <= epoch {
             Vec::new()
-        } else if is_past || seen.owner() == Some(self.plan.node) || self.has_just_won(now) {
+        } else if is_past
+            || seen.owner() == Some(self.plan.node)
+            || self.has_recently_won_conflict(now)
+        {
             self.raise_epoch(epoch)
         } else {
             let cause = TransitionCause::HigherEpoch(seen);
@@ -238,7 +246,7 @@ impl Group {
             SwitchoverReason::OutOfReach
         };
         let mut actions = vec![Action::Drain];
-        let backup = BackupState::released(reason, now, hold_until);
+        let backup = BackupState::after_releasing_role(reason, now, hold_until);
         actions.extend(self.become_backup(backup, RouterEvent::Withdraw, now));
         actions.push(self.report_transition(StateName::Active, cause, now, now));
         let peer = self.peer.current_claim();
@@ -255,7 +263,7 @@ impl Group {
         event: RouterEvent,
         now: Instant,
     ) -> Vec<Action> {
-        let mut actions = self.drive_members(event, now);
+        let mut actions = self.dispatch_to_members(event, now);
         self.role = Role::Backup(backup);
         self.peer.in_conflict = false;
         actions.push(Action::Heartbeat);

@@ -5,7 +5,7 @@ use core::time::Duration;
 use types::{Instant, PeerState, SwitchoverReason};
 
 use super::action::{Action, GroupReport, TransitionCause};
-use super::event::{MemberId, PeerClaim, is_stepping_down};
+use super::event::{HeartbeatState, MemberId, is_stepping_down};
 use super::{Group, Role};
 use crate::advert::{Advert, Priority};
 use crate::router::RouterEvent;
@@ -48,7 +48,7 @@ const MAX_DRAIN_AFTER_TAKEOVER: Duration = Duration::from_millis(110);
 
 /// Forwarding that continues briefly after a switchover.
 #[derive(Clone, Copy, Debug)]
-struct Drain {
+struct SwitchoverDrain {
     started_at: Instant,
     /// When draining ends; `None` until another router is Active.
     ends_at: Option<Instant>,
@@ -63,7 +63,7 @@ pub(super) struct BackupState {
     /// Why this node released the active role; `None` unless it was a switchover.
     pub(super) switchover_reason: Option<SwitchoverReason>,
     /// Set while this node still forwards after a switchover.
-    drain: Option<Drain>,
+    drain: Option<SwitchoverDrain>,
     /// The end of a takeover delay that is granted because the local thread ran late, at most once until the next
     /// advertisement.
     grace_until: Option<Instant>,
@@ -87,7 +87,7 @@ impl BackupState {
 
     /// The Backup state after releasing the active role at `now`; the role is not reclaimed before `hold_until`. Unless
     /// `reason` allows any successor, the role is offered only to a peer with at least as many links.
-    pub(super) const fn released(
+    pub(super) const fn after_releasing_role(
         reason: SwitchoverReason,
         now: Instant,
         hold_until: Instant,
@@ -99,7 +99,7 @@ impl BackupState {
                 PeerState::Released
             },
             switchover_reason: Some(reason),
-            drain: Some(Drain {
+            drain: Some(SwitchoverDrain {
                 started_at: now,
                 ends_at: None,
             }),
@@ -134,7 +134,12 @@ impl BackupState {
 
     /// Delays a takeover by one interval if the local thread was late and may have missed an advertisement. This
     /// happens only once, because a machine that is always late must still take over.
-    pub(super) fn allow_for_lateness(&mut self, late: Duration, interval: Duration, now: Instant) {
+    pub(super) fn compensate_for_late_wakeup(
+        &mut self,
+        late: Duration,
+        interval: Duration,
+        now: Instant,
+    ) {
         if late >= interval && self.grace_until.is_none() {
             self.grace_until = Some(now + interval);
         }
@@ -185,7 +190,7 @@ impl Group {
 
     /// When the group takes over unless an advertisement arrives; `None` while the peer's heartbeats block a takeover.
     pub(super) fn takeover_due_at(&self, backup: &BackupState) -> Option<Instant> {
-        if backup.missing_adverts_reported && self.blocking_peer_claim().is_some() {
+        if backup.missing_adverts_reported && self.peer_heartbeat_blocking_takeover().is_some() {
             None
         } else {
             self.earliest_takeover_at(backup)
@@ -212,9 +217,9 @@ impl Group {
                     .is_none_or(|last| self.peer.is_advert_source(last.source));
                 Some(match backup.evidence {
                     TakeoverEvidence::SteppedDown(at) if is_peer => down_at.min(at),
-                    TakeoverEvidence::HeartbeatsStopped(at) if is_peer => {
-                        member.shortened_down_at(at).unwrap_or(down_at)
-                    }
+                    TakeoverEvidence::HeartbeatsStopped(at) if is_peer => member
+                        .active_down_at_after_heartbeat_loss(at)
+                        .unwrap_or(down_at),
                     TakeoverEvidence::None
                     | TakeoverEvidence::Resigned(_)
                     | TakeoverEvidence::SteppedDown(_)
@@ -253,7 +258,7 @@ impl Group {
     /// The peer's last heartbeat, if it reports Active and this node does not preempt it. Missing advertisements then
     /// indicate a broken path rather than a failed node, which a second Active node would not fix. A peer that has lost
     /// tracked neighbours steps down by itself.
-    fn blocking_peer_claim(&self) -> Option<PeerClaim> {
+    fn peer_heartbeat_blocking_takeover(&self) -> Option<HeartbeatState> {
         self.peer.current_claim().filter(|claim| {
             let preempts = self.preempts() && self.effective_priority() > claim.priority;
             claim.state == PeerState::Active && !preempts
@@ -267,7 +272,7 @@ impl Group {
         if self.takeover_due_at(&backup).is_none_or(|at| now < at) {
             return Vec::new();
         }
-        let Some(claim) = self.blocking_peer_claim() else {
+        let Some(claim) = self.peer_heartbeat_blocking_takeover() else {
             return self.become_active(backup, now);
         };
         backup.missing_adverts_reported = true;
@@ -294,7 +299,7 @@ impl Group {
         self.update_effective_priority(now);
         let mut actions = vec![Action::OpenGate(epoch)];
         let (adverts, announcements): (Vec<_>, Vec<_>) = self
-            .drive_members(RouterEvent::Promote, now)
+            .dispatch_to_members(RouterEvent::Promote, now)
             .into_iter()
             .partition(|action| matches!(action, Action::Advertise { .. }));
         actions.extend(adverts);
@@ -360,7 +365,7 @@ impl Group {
 
     pub(super) fn on_heartbeat_as_backup(
         &mut self,
-        claim: PeerClaim,
+        claim: HeartbeatState,
         was_active: bool,
         now: Instant,
     ) -> Vec<Action> {

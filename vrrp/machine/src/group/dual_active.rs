@@ -55,14 +55,14 @@ struct ConflictRound {
 
 impl ConflictRound {
     /// The peer's probe, if it acknowledges a probe of this node.
-    fn acknowledging_probe(&self) -> Option<ConflictProbe> {
+    fn peer_probe_with_ack(&self) -> Option<ConflictProbe> {
         self.probe.filter(|theirs| theirs.hears_us)
     }
 }
 
 impl DualActiveState {
     /// Whether a probe from the peer has arrived in the current round.
-    pub(super) fn has_probe(&self, interval: Duration, now: Instant) -> bool {
+    pub(super) fn has_recent_peer_probe(&self, interval: Duration, now: Instant) -> bool {
         self.current_round(interval, now)
             .is_some_and(|round| round.probe.is_some())
     }
@@ -102,7 +102,7 @@ impl Group {
             Some((ElectionResult::Stay, _)) => {
                 self.clear_probe_holds();
                 let mut actions = self.raise_epoch_if_outranked(&round, now);
-                actions.extend(self.assert_as_winner(id, round, now));
+                actions.extend(self.reassert_active_role(id, round, now));
                 actions
             }
             Some((ElectionResult::Yield, cause)) => {
@@ -114,7 +114,7 @@ impl Group {
                     return self.yield_to_active_peer(cause, by, now);
                 }
                 // Repeat the acknowledgement: if it were lost, the peer might step down too, by priority.
-                if round.acknowledging_probe().is_some() && !round.is_conceded {
+                if round.peer_probe_with_ack().is_some() && !round.is_conceded {
                     self.probing
                         .schedule_extra_probe(round.first_at + interval / 2);
                     round.is_conceded = true;
@@ -129,7 +129,7 @@ impl Group {
     fn raise_epoch_if_outranked(&mut self, round: &ConflictRound, now: Instant) -> Vec<Action> {
         match self.role {
             Role::Active { epoch }
-                if self.highest_epoch > epoch && round.acknowledging_probe().is_some() =>
+                if self.highest_epoch > epoch && round.peer_probe_with_ack().is_some() =>
             {
                 self.probing.schedule_reply(false, now);
                 self.raise_epoch(epoch)
@@ -140,7 +140,7 @@ impl Group {
 
     /// Asserts the active role after winning. Replies are rate limited, because the peer may briefly consider itself
     /// the winner too.
-    fn assert_as_winner(
+    fn reassert_active_role(
         &mut self,
         id: MemberId,
         mut round: ConflictRound,
@@ -169,7 +169,7 @@ impl Group {
     }
 
     /// Whether this node won a conflict so recently that a higher epoch from the control group may be the loser's.
-    pub(super) fn has_just_won(&self, now: Instant) -> bool {
+    pub(super) fn has_recently_won_conflict(&self, now: Instant) -> bool {
         self.conflict
             .last_won_at
             .is_some_and(|at| now - at < EPOCH_COMMIT_TIME)
@@ -183,7 +183,7 @@ impl Group {
         }
         self.probing.schedule_reply(true, now);
         let assert_role = |id| self.advertise_and_announce(id);
-        self.linked().flat_map(assert_role).collect()
+        self.members_with_link_up().flat_map(assert_role).collect()
     }
 
     fn advertise_and_announce(&self, member: MemberId) -> Vec<Action> {
@@ -198,10 +198,12 @@ impl Group {
     /// Decides a dual-active conflict, and returns the result with the transition cause that applies if this node
     /// loses. Returns `None` until both nodes have the same information.
     fn decide_conflict(&self, round: &ConflictRound) -> Option<(ElectionResult, TransitionCause)> {
-        if let (Role::Active { epoch }, Some(theirs)) = (self.role, round.acknowledging_probe()) {
+        if let (Role::Active { epoch }, Some(theirs)) = (self.role, round.peer_probe_with_ack()) {
             let sender = theirs.sender()?;
             let lead = theirs.epochs_ahead_of(epoch);
-            let claimed = lead.map_or(Epoch::NONE, |lead| Epoch::new(epoch.count() + lead, sender));
+            let claimed = lead.map_or(Epoch::NONE, |lead| {
+                Epoch::new(epoch.takeover_count() + lead, sender)
+            });
             return Some(match self.links_down().cmp(&theirs.links_down.into()) {
                 Ordering::Less => (ElectionResult::Stay, TransitionCause::BetterPeer(sender)),
                 Ordering::Greater => (ElectionResult::Yield, TransitionCause::BetterPeer(sender)),

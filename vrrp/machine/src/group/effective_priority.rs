@@ -13,7 +13,7 @@ use core::time::Duration;
 use types::{Instant, NodeId};
 
 use super::action::Action;
-use super::event::PeerClaim;
+use super::event::HeartbeatState;
 use super::peer::HeartbeatStatus;
 use super::{Group, Role};
 use crate::advert::Priority;
@@ -77,7 +77,7 @@ const fn takeover_rank(priority: Priority, lost: u16, node: NodeId) -> TakeoverR
     (Reverse(links_down(lost)), priority, node)
 }
 
-impl PeerClaim {
+impl HeartbeatState {
     /// The peer's links, priority and node ID, by which two Backups determine which takes over first.
     pub(super) const fn takeover_rank(&self) -> TakeoverRank {
         takeover_rank(self.priority, self.lost, self.node)

@@ -100,7 +100,7 @@ pub(super) const fn is_stepping_down(state: PeerState) -> bool {
 
 /// The fields of a heartbeat that the election uses; they describe the sending node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct PeerClaim {
+pub struct HeartbeatState {
     /// The sender's node ID.
     pub node: NodeId,
     /// The sender's state in the redundancy group.
@@ -144,7 +144,7 @@ pub enum Event {
     /// The source addresses of the peer's advertisements, learned over an HA link.
     PeerSources(Vec<IpAddr>),
     /// A heartbeat was received from the peer.
-    PeerHeartbeat(PeerClaim),
+    PeerHeartbeat(HeartbeatState),
     /// No heartbeat has arrived on any HA link within the detection time.
     PeerSilent,
     /// The router has gained (`true`) or lost (`false`) its second node.

@@ -5,14 +5,14 @@ use core::time::Duration;
 use types::{Instant, PeerState};
 
 use super::action::Action;
-use super::event::{MemberId, PeerClaim};
+use super::event::{HeartbeatState, MemberId};
 use super::member::LastAdvert;
 use super::peer::HeartbeatStatus;
 use super::{Group, Role};
 use crate::router::RouterEvent;
 
 impl Group {
-    pub(super) fn on_heartbeat(&mut self, claim: PeerClaim, now: Instant) -> Vec<Action> {
+    pub(super) fn on_heartbeat(&mut self, claim: HeartbeatState, now: Instant) -> Vec<Action> {
         if claim.node == self.plan.node {
             return Vec::new();
         }
@@ -75,7 +75,7 @@ impl Group {
         let is_old = |last: LastAdvert| last.at + silence / 2 < now;
         let member = member.filter(|it| it.last_advert.is_none_or(is_old));
         if let (Some(member), Role::Backup(backup)) = (member, &mut self.role) {
-            member.probe_hold_until = None;
+            member.takeover_blocked_until = None;
             member.handle_event(RouterEvent::Expire, now);
             backup.record_liveness_loss(now);
         }

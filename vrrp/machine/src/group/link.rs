@@ -58,7 +58,9 @@ impl Group {
             }
             Role::Active { .. } if self.is_fault_injected => self.on_injected_link_down(now),
             Role::Active { .. } if !self.has_link() => self.step_down(cause, now),
-            Role::Active { .. } if self.peer_is_no_better() => vec![Action::Heartbeat],
+            Role::Active { .. } if self.peer_is_unready_or_has_no_more_links() => {
+                vec![Action::Heartbeat]
+            }
             Role::Active { .. } => {
                 // Keep forwarding on the other links until another router takes over, if any does.
                 self.hand_over(cause, now + self.down_interval(), now)
@@ -67,7 +69,7 @@ impl Group {
     }
 
     /// Whether the peer's heartbeats arrive, and show that it is not ready or has no more links than this node.
-    pub(super) fn peer_is_no_better(&self) -> bool {
+    pub(super) fn peer_is_unready_or_has_no_more_links(&self) -> bool {
         self.peer.current_claim().is_some_and(|claim| {
             let is_ready = matches!(claim.state, PeerState::Backup | PeerState::Fault);
             !is_ready || claim.links_down() >= self.links_down()

@@ -25,7 +25,7 @@ pub(super) struct Member {
     pub(super) is_new: bool,
     pub(super) last_advert: Option<LastAdvert>,
     /// Until when the member stays Backup, because a conflict probe is the only evidence that the peer is Active.
-    pub(super) probe_hold_until: Option<Instant>,
+    pub(super) takeover_blocked_until: Option<Instant>,
 }
 
 impl Member {
@@ -43,7 +43,7 @@ impl Member {
             link_up: false,
             is_new: false,
             last_advert: None,
-            probe_hold_until: None,
+            takeover_blocked_until: None,
         }
     }
 
@@ -75,7 +75,7 @@ impl Member {
     pub(super) fn active_down_at(&self) -> Option<Instant> {
         match self.router.state() {
             RouterState::Backup { active_down_at } => {
-                self.probe_hold_until.max(Some(active_down_at))
+                self.takeover_blocked_until.max(Some(active_down_at))
             }
             RouterState::Initialize | RouterState::Active { .. } => None,
         }
@@ -83,12 +83,15 @@ impl Member {
 
     /// The shortened down deadline once heartbeats have stopped at `silent_at`: one and a half intervals without an
     /// advertisement, plus the skew time that orders the Backups.
-    pub(super) fn shortened_down_at(&self, silent_at: Instant) -> Option<Instant> {
+    pub(super) fn active_down_at_after_heartbeat_loss(
+        &self,
+        silent_at: Instant,
+    ) -> Option<Instant> {
         let down_at = self.active_down_at()?;
         let last = self.last_advert?;
         let interval = self.router.active_adver_interval();
         let missing_at = last.at + interval.duration() * 3 / 2;
         let quick = silent_at.max(missing_at) + interval.skew_time(self.router.plan().priority);
-        self.probe_hold_until.max(Some(quick.min(down_at)))
+        self.takeover_blocked_until.max(Some(quick.min(down_at)))
     }
 }

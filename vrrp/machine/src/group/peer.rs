@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use types::{Instant, NodeId};
 
-use super::event::PeerClaim;
+use super::event::HeartbeatState;
 use crate::advert::{Advert, Priority};
 
 /// Whether the peer's heartbeats arrive on at least one HA link.
@@ -12,9 +12,9 @@ use crate::advert::{Advert, Priority};
 pub(super) enum HeartbeatStatus {
     NeverReceived,
     /// Heartbeats are arriving; this is the latest one.
-    Receiving(PeerClaim),
+    Receiving(HeartbeatState),
     /// Heartbeats have timed out; this is the last one received.
-    TimedOut(PeerClaim),
+    TimedOut(HeartbeatState),
 }
 
 #[derive(Clone, Debug)]
@@ -62,7 +62,7 @@ impl PeerView {
     /// do not trigger preemption.
     pub(super) fn with_configured_priority(&self, advert: Advert) -> Advert {
         match self.current_claim() {
-            Some(PeerClaim { priority, lost, .. })
+            Some(HeartbeatState { priority, lost, .. })
                 if lost > 0
                     && advert.priority != Priority::RELEASE
                     && self.is_advert_source(advert.source) =>
@@ -74,7 +74,7 @@ impl PeerView {
     }
 
     /// The peer's latest heartbeat; `None` unless heartbeats are arriving.
-    pub(super) const fn current_claim(&self) -> Option<PeerClaim> {
+    pub(super) const fn current_claim(&self) -> Option<HeartbeatState> {
         match self.heartbeats {
             HeartbeatStatus::Receiving(claim) => Some(claim),
             HeartbeatStatus::NeverReceived | HeartbeatStatus::TimedOut(_) => None,
@@ -86,7 +86,7 @@ impl PeerView {
     }
 
     /// The peer's last heartbeat, even if heartbeats have timed out since.
-    pub(super) const fn last_claim(&self) -> Option<PeerClaim> {
+    pub(super) const fn last_claim(&self) -> Option<HeartbeatState> {
         match self.heartbeats {
             HeartbeatStatus::Receiving(claim) | HeartbeatStatus::TimedOut(claim) => Some(claim),
             HeartbeatStatus::NeverReceived => None,

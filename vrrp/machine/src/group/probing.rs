@@ -69,15 +69,18 @@ impl ProbeSchedule {
 impl Group {
     /// Whether this node stays Backup only because of the Active node's conflict probes, with no advertisements or
     /// heartbeats arriving.
-    pub fn is_held_by_probes(&self, now: Instant) -> bool {
-        let mut holds = self.members.iter().filter_map(|it| it.probe_hold_until);
+    pub fn is_takeover_blocked_by_probes(&self, now: Instant) -> bool {
+        let mut holds = self
+            .members
+            .iter()
+            .filter_map(|it| it.takeover_blocked_until);
         matches!(self.role, Role::Backup(_)) && holds.any(|until| now < until)
     }
 
     /// When the next conflict probe is due; `None` unless this node is Active and out of contact with its peer.
     pub(super) fn probe_due_at(&self) -> Option<Instant> {
         let (next_at, extra_probe_at) = (self.probing.next_at, self.probing.extra_probe_at);
-        (self.is_active() && self.is_out_of_contact())
+        (self.is_active() && self.has_lost_peer_contact())
             .then(|| extra_probe_at.map_or(next_at, |at| at.min(next_at)))
     }
 
@@ -94,12 +97,14 @@ impl Group {
         self.probing.extra_probe_at.take_if(|at| *at <= now);
         let is_advert = |it: &Action| matches!(it, Action::Advertise { .. });
         if !actions.iter().any(is_advert) {
-            actions.extend(self.linked().map(|id| self.advert_action(id)));
+            actions.extend(self.members_with_link_up().map(|id| self.advert_action(id)));
         }
         actions.push(Action::Probe(ConflictProbe {
             epoch: ConflictProbe::truncate_epoch(epoch),
             links_down: u8::try_from(self.links_down()).unwrap_or(u8::MAX),
-            hears_us: self.conflict.has_probe(self.plan.interval.duration(), now),
+            hears_us: self
+                .conflict
+                .has_recent_peer_probe(self.plan.interval.duration(), now),
         }));
     }
 
@@ -115,17 +120,18 @@ impl Group {
             *sender != self.plan.node && self.peer.node().is_none_or(|peer| peer == *sender)
         });
         let counts =
-            self.is_out_of_contact() && self.is_link_up(id) && !self.is_simulating_failure();
+            self.has_lost_peer_contact() && self.is_link_up(id) && !self.is_simulating_failure();
         let Some(sender) = peer.filter(|_| counts) else {
             return Vec::new();
         };
         // Track the probe's epoch, so that a later legitimate takeover does not lose to it.
         if let Some(lead) = probe.epochs_ahead_of(self.highest_epoch) {
             if self.probing.epoch_limit.0 <= now {
-                let limit = self.highest_epoch.count() + MAX_PROBE_EPOCH_ADVANCE;
+                let limit = self.highest_epoch.takeover_count() + MAX_PROBE_EPOCH_ADVANCE;
                 self.probing.epoch_limit = (now + PROBE_INTERVAL, limit);
             }
-            let count = (self.highest_epoch.count() + lead).min(self.probing.epoch_limit.1);
+            let count =
+                (self.highest_epoch.takeover_count() + lead).min(self.probing.epoch_limit.1);
             self.highest_epoch = self.highest_epoch.max(Epoch::new(count, sender));
         }
         // A node with more links would win the conflict, so a probe does not hold it back.
@@ -133,7 +139,7 @@ impl Group {
             !self.probing.received_advert_or_heartbeat || !self.has_advertising_link();
         let holds = needs_probes && u16::from(probe.links_down) <= self.links_down();
         match self.members.get_mut(usize::from(id.0)) {
-            Some(member) if holds => member.probe_hold_until = Some(now + PROBE_HOLD_TIME),
+            Some(member) if holds => member.takeover_blocked_until = Some(now + PROBE_HOLD_TIME),
             Some(_) | None => self.clear_probe_holds(),
         }
         match self.role {
@@ -154,11 +160,11 @@ impl Group {
 
     pub(super) fn clear_probe_holds(&mut self) {
         for member in &mut self.members {
-            member.probe_hold_until = None;
+            member.takeover_blocked_until = None;
         }
     }
 
-    fn is_out_of_contact(&self) -> bool {
+    fn has_lost_peer_contact(&self) -> bool {
         self.probing.is_paired && !self.peer.has_two_way_heartbeats()
     }
 }

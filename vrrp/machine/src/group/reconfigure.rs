@@ -64,8 +64,8 @@ impl Group {
         let mut actions = vec![Action::Heartbeat];
         actions.extend(match self.role {
             Role::Initialize => Vec::new(),
-            Role::Backup(_) => self.drive_members(RouterEvent::Listen, now),
-            Role::Active { .. } => self.drive_members(RouterEvent::Promote, now),
+            Role::Backup(_) => self.dispatch_to_members(RouterEvent::Listen, now),
+            Role::Active { .. } => self.dispatch_to_members(RouterEvent::Promote, now),
         });
         if self.state_name() != from {
             let down = self.down_members().first().copied();
@@ -76,12 +76,12 @@ impl Group {
     }
 
     /// Whether a priority changed, or a member was added, less than [`CONFIG_SETTLE_TIME`] ago.
-    pub const fn is_settling(&self) -> bool {
+    pub const fn is_config_change_recent(&self) -> bool {
         self.settles_at.is_some()
     }
 
     pub(super) const fn preempts(&self) -> bool {
-        self.plan.preempt_mode && !self.is_settling()
+        self.plan.preempt_mode && !self.is_config_change_recent()
     }
 
     pub(super) fn start_settling(&mut self, now: Instant) {

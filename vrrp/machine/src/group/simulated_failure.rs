@@ -64,7 +64,7 @@ impl Group {
 
     /// Handles an injected link failure. The role is offered as for a real one, and requested back as after any drill.
     pub(super) fn on_injected_link_down(&mut self, now: Instant) -> Vec<Action> {
-        if self.peer_is_no_better() {
+        if self.peer_is_unready_or_has_no_more_links() {
             return vec![Action::Heartbeat];
         }
         let cause = TransitionCause::Release(SwitchoverReason::Drill);
@@ -114,7 +114,7 @@ impl Group {
         }
         let mut actions = vec![Action::Heartbeat];
         // Advertise as well, because the HA links may have failed meanwhile.
-        actions.extend(self.linked().map(|id| self.advert_action(id)));
+        actions.extend(self.members_with_link_up().map(|id| self.advert_action(id)));
         actions.extend(self.announce_all());
         actions
     }
@@ -128,7 +128,8 @@ impl Group {
         let from = self.state_name();
         self.simulated_failure = None;
         let mut actions = vec![Action::Drain];
-        let backup = BackupState::released(SwitchoverReason::Drill, silence.started_at, now);
+        let backup =
+            BackupState::after_releasing_role(SwitchoverReason::Drill, silence.started_at, now);
         actions.extend(self.become_backup(backup, RouterEvent::Yield, now));
         self.active_last_seen_at = Some(now);
         let cause = TransitionCause::Release(SwitchoverReason::Drill);

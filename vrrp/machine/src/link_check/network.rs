@@ -12,7 +12,7 @@ const SLOW_PERIOD_TICKS: u32 = 5;
 const REPLY_LIFETIME_TICKS: u32 = 10;
 /// The ticks after a host's reply during which this node cannot count as isolated. If the host has failed, the peer
 /// stops reporting it meanwhile.
-const REPLY_HOLD_TICKS: u32 = 20;
+const ISOLATION_HOLD_DOWN_TICKS: u32 = 20;
 /// The number of unanswered probes, of a host that the peer reaches, after which this node counts as isolated unless
 /// other hosts reply.
 const ISOLATED_AFTER_MISSES: u32 = 2;
@@ -26,7 +26,7 @@ const REPORT_AFTER_TICKS: u32 = 8;
 
 /// The maximum number of unresponsive hosts per network that are reported to the peer at a time.
 const MAX_REPORTED_HOSTS: usize = 4;
-const MAX_SUGGESTED_HOSTS: usize = 32;
+const MAX_PROBE_TARGETS_FROM_PEER: usize = 32;
 
 /// This node's connectivity on a shared network, as measured by the link check.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -145,7 +145,7 @@ impl NetworkCheck {
         probing.age_ticks = probing.age_ticks.saturating_add(1);
         probing.ticks_since_probe = probing.ticks_since_probe.saturating_add(1);
         let aged = probing.last_reply.map(|(host, age)| (host, age + 1));
-        probing.last_reply = aged.filter(|(_, age)| *age < REPLY_HOLD_TICKS);
+        probing.last_reply = aged.filter(|(_, age)| *age < ISOLATION_HOLD_DOWN_TICKS);
         let reached = inputs.peer_reachable_hosts.unwrap_or_default();
         let reported = reached.iter().find(|it| it.0 == interface);
         probing.peer_host = reported.map(|&(_, host)| {
@@ -163,7 +163,7 @@ impl NetworkCheck {
         probing.is_isolated &= inputs.peer_reachable_hosts.is_some();
     }
 
-    pub(super) const fn receives_peer(&self) -> bool {
+    pub(super) const fn receives_peer_hellos(&self) -> bool {
         self.hello_age_ticks.is_some()
     }
 
@@ -239,14 +239,14 @@ impl NetworkCheck {
         hosts.skip(next.unwrap_or(0)).take(count)
     }
 
-    pub(super) fn add_suggested_host(&mut self, host: IpAddr) {
+    pub(super) fn add_probe_target_from_peer(&mut self, host: IpAddr) {
         if let Some(probing) = &mut self.probing {
             // No host answers the peer either, so the fault is now shared.
             probing.is_isolated &= probing.peer_host.is_some();
         }
         if self.candidate_hosts().all(|it| it != host)
             && let Some(probing) = &mut self.probing
-            && probing.suggested_hosts.len() < MAX_SUGGESTED_HOSTS
+            && probing.suggested_hosts.len() < MAX_PROBE_TARGETS_FROM_PEER
         {
             probing.suggested_hosts.push(host);
         }

@@ -45,7 +45,7 @@ impl SimulatedPair {
         for node in (0..ticks).flat_map(|_| [0, 1]) {
             let reached: Vec<_> = self.nodes[1 - node].reachable_hosts().collect();
             for (interface, host) in self.nodes[1 - node].unanswered_hosts().collect::<Vec<_>>() {
-                self.nodes[node].add_suggested_host(interface, host);
+                self.nodes[node].add_probe_target_from_peer(interface, host);
             }
             let frames = self.nodes[node].tick(TickInputs {
                 has_carrier: true,
@@ -64,7 +64,7 @@ impl SimulatedPair {
                 self.deliver(node, frame, passes);
             }
             self.was_isolated[node] |= self.nodes[node].states().any(|it| it.1 == Isolated);
-            if self.nodes[node].is_role_trial_due() {
+            if self.nodes[node].is_test_switchover_due() {
                 (self.active, self.trials) = (1 - node, self.trials + 1);
             }
         }
@@ -77,11 +77,11 @@ impl SimulatedPair {
         match frame {
             LinkCheckFrame::Hello {
                 interface,
-                receives_peer,
+                receives_peer_hellos,
                 ..
             } if passes(interface.0, from, 1 - from) => {
                 if let Some(reply) =
-                    self.nodes[1 - from].on_hello(interface, MacAddr([2; 6]), receives_peer)
+                    self.nodes[1 - from].on_hello(interface, MacAddr([2; 6]), receives_peer_hellos)
                 {
                     self.deliver(1 - from, reply, passes);
                 }
@@ -202,7 +202,7 @@ fn of_two_dead_ports_the_first_repaired_one_is_used() {
 }
 
 #[test]
-fn role_trials_repeat_at_growing_intervals_without_a_dhcp_lease() {
+fn test_switchovers_repeat_at_growing_intervals_without_a_dhcp_lease() {
     let mut pair = SimulatedPair::new(1, &[]);
     pair.has_address = false;
     pair.run_ticks(400, &|_, _, _| false);

@@ -8,7 +8,10 @@ use vrrp_machine::{Event, MemberId};
 use crate::two_routers::world::{PairSetup, Simulation, at_ms};
 
 fn switchover_reason(world: &Simulation) -> Option<SwitchoverReason> {
-    world.nodes[0].group.heartbeat_claim(true, at_ms(0)).parting
+    world.nodes[0]
+        .group
+        .state_for_heartbeat(true, at_ms(0))
+        .parting
 }
 
 #[test]
@@ -19,7 +22,7 @@ fn injected_link_failure_moves_the_role_without_packet_loss() {
         for member in members {
             world.dispatch(0, Event::LinkDown(MemberId(*member)));
         }
-        assert!(world.nodes[0].is_draining && world.nodes[0].gate.is_some());
+        assert!(world.nodes[0].is_draining && world.nodes[0].forwarding_epoch.is_some());
         world.run_for(Duration::from_millis(100));
         assert_eq!(world.active_nodes(), [1]);
         assert_eq!(world.outage, Duration::ZERO);

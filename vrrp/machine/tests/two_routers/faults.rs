@@ -340,7 +340,9 @@ impl FaultTrial {
                 );
             }
             self.was_active[node] = has_all && this.is_active(now);
-            let keeps = is_healthy && this.is_active(now) && (is_settled || other.gate.is_none());
+            let keeps = is_healthy
+                && this.is_active(now)
+                && (is_settled || other.forwarding_epoch.is_none());
             *since = keeps.then(|| since.unwrap_or(now));
         }
         Ok(())

@@ -40,7 +40,7 @@ fn planned_switchover_takes_one_heartbeat_and_does_not_revert() {
     world.run_for(Duration::from_millis(500));
     assert_eq!(world.active_nodes(), [1]);
     assert_eq!(world.outage + world.dual_active_time, Duration::ZERO);
-    assert_eq!(world.nodes[0].gate, None);
+    assert_eq!(world.nodes[0].forwarding_epoch, None);
     let max_drain = ADVERT_INTERVAL + crate::two_routers::world::LINK_LATENCY;
     assert!(
         world.dual_forwarding_time <= max_drain,
@@ -81,7 +81,7 @@ fn node_simulating_failure_forwards_until_the_peer_takes_over() {
         "{after:?}: {:?}",
         world.nodes[0].actions
     );
-    let claim = world.nodes[0].group.heartbeat_claim(true, world.now);
+    let claim = world.nodes[0].group.state_for_heartbeat(true, world.now);
     assert_eq!(
         (claim.state, claim.parting),
         (PeerState::Backup, Some(SwitchoverReason::Drill))
@@ -246,7 +246,7 @@ fn draining_ends_when_the_last_link_goes_down() {
     world.set_link(0, 1, false);
     assert!(world.nodes[0].is_draining);
     world.set_link(0, 0, false);
-    assert_eq!(world.nodes[0].gate, None);
+    assert_eq!(world.nodes[0].forwarding_epoch, None);
     world.run_for(Duration::from_millis(100));
     assert_eq!(world.active_nodes(), [1]);
 }
@@ -282,7 +282,7 @@ fn restarted_node_stays_backup_and_learns_the_epoch() {
     let mut world = Simulation::settled(&PairSetup::default());
     world.kill(0);
     world.run_for(Duration::from_millis(200));
-    let epoch = world.nodes[1].gate.unwrap();
+    let epoch = world.nodes[1].forwarding_epoch.unwrap();
     world.reset_measurements();
     world.restart(0, group_plan(1, 200));
     world.run_for(Duration::from_secs(1));
@@ -293,7 +293,7 @@ fn restarted_node_stays_backup_and_learns_the_epoch() {
     world.kill(1);
     world.run_for(Duration::from_millis(100));
     assert_eq!(world.active_nodes(), [0]);
-    assert!(world.nodes[0].gate.unwrap() > epoch);
+    assert!(world.nodes[0].forwarding_epoch.unwrap() > epoch);
 }
 
 #[test]
@@ -330,7 +330,7 @@ fn node_does_not_take_over_during_its_start_hold_time() {
     assert_eq!(world.active_nodes(), Vec::<usize>::new());
     let reported = world.nodes[1]
         .group
-        .heartbeat_claim(false, at_ms(299))
+        .state_for_heartbeat(false, at_ms(299))
         .state;
     assert_eq!(reported, PeerState::Initialize);
     world.run_until(at_ms(300));
@@ -340,13 +340,13 @@ fn node_does_not_take_over_during_its_start_hold_time() {
 #[test]
 fn higher_epoch_in_another_group_keeps_the_role_but_raises_the_next_epoch() {
     let mut world = Simulation::settled(&PairSetup::default());
-    let (before, elsewhere) = (world.nodes[0].gate, types::Epoch(0x902));
+    let (before, elsewhere) = (world.nodes[0].forwarding_epoch, types::Epoch(0x902));
     for node in [0, 1] {
         world.dispatch(node, Event::OtherGroupsEpoch(elsewhere));
     }
     world.run_for(Duration::from_millis(100));
-    assert_eq!(world.nodes[0].gate, before);
+    assert_eq!(world.nodes[0].forwarding_epoch, before);
     world.dispatch(0, Event::Release(SwitchoverReason::Order));
     world.run_for(Duration::from_millis(100));
-    assert!(world.nodes[1].gate > Some(elsewhere));
+    assert!(world.nodes[1].forwarding_epoch > Some(elsewhere));
 }

@@ -50,7 +50,7 @@ fn the_role_goes_to_the_node_with_more_links() {
     world.run_for(SECOND);
     assert_eq!(world.active_nodes(), [1], "one is better than none");
     assert!(world.outage <= LINK_LATENCY, "{:?}", world.outage);
-    assert_eq!(world.nodes[0].gate, None);
+    assert_eq!(world.nodes[0].forwarding_epoch, None);
 }
 
 /// Without heartbeats from the peer the role is offered through VRRP, and forwarding continues meanwhile.
@@ -64,7 +64,7 @@ fn node_without_a_peer_stays_active_on_its_remaining_links() {
     world.run_for(SECOND);
     assert_eq!(world.active_nodes(), [0]);
     assert_eq!(world.outage, Duration::ZERO);
-    let claim = world.nodes[0].group.heartbeat_claim(false, world.now);
+    let claim = world.nodes[0].group.state_for_heartbeat(false, world.now);
     assert_eq!((claim.state, claim.links_down()), (PeerState::Active, 1));
 }
 

@@ -37,7 +37,7 @@ fn probes_resolve_dual_active_by_epoch_in_one_interval_and_keep_the_loser_backup
         let healed = world.now;
         world.run_for(SECOND * 20);
         assert_eq!(world.active_nodes(), [1]);
-        let winner = world.nodes[1].gate.unwrap();
+        let winner = world.nodes[1].forwarding_epoch.unwrap();
         assert_eq!(
             last_transition_cause(&world, 0),
             TransitionCause::HigherEpoch(winner)
@@ -67,11 +67,11 @@ fn backup_takes_over_with_a_higher_epoch_when_the_peers_conflict_probes_stop() {
     world.dispatch(1, Event::SeenEpoch(Epoch((40 << 8) | 2)));
     world.lan_cut = [false; 2];
     world.run_for(SECOND * 5);
-    let winner = world.nodes[1].gate.unwrap();
+    let winner = world.nodes[1].forwarding_epoch.unwrap();
     world.reset_measurements();
     world.kill(1);
     world.run_for(SECOND * 5);
-    assert!(world.nodes[0].gate > Some(winner));
+    assert!(world.nodes[0].forwarding_epoch > Some(winner));
     assert!(world.outage <= SECOND * 7 / 2, "{:?}", world.outage);
 }
 
@@ -81,9 +81,9 @@ fn node_with_more_links_wins_dual_active_regardless_of_epoch() {
     world.set_link(1, 1, false);
     world.run_for(SECOND);
     world.lan_cut = [false; 2];
-    let lost = world.nodes[1].gate;
+    let lost = world.nodes[1].forwarding_epoch;
     world.run_for(SECOND * 2);
-    assert!(world.nodes[0].gate > lost);
+    assert!(world.nodes[0].forwarding_epoch > lost);
     world.reset_measurements();
     world.run_for(SECOND * 10);
     assert_eq!(world.active_nodes(), [0]);
@@ -165,7 +165,10 @@ fn probes_keep_a_node_backup_after_it_yields_to_a_raft_epoch_or_restarts() {
         world.run_for(ADVERT_INTERVAL / 10);
     }
     world.run_for(ADVERT_INTERVAL / 10);
-    world.dispatch(0, Event::SeenEpoch(world.nodes[1].gate.unwrap()));
+    world.dispatch(
+        0,
+        Event::SeenEpoch(world.nodes[1].forwarding_epoch.unwrap()),
+    );
     world.run_for(SECOND * 10);
     assert!(matches!(
         dual_active_reports(&world)[..],
@@ -221,7 +224,7 @@ fn forged_probes_cannot_exhaust_the_epoch_counter() {
         (world.active_nodes(), world.outage),
         (vec![0], Duration::ZERO)
     );
-    assert!(world.nodes[0].group.highest_epoch().count() < 1_010);
+    assert!(world.nodes[0].group.highest_epoch().takeover_count() < 1_010);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use vrrp_machine::{Action, AdvertInterval, CONFIG_SETTLE_TIME, GroupPlan, Member
 use super::world::{PairSetup, Simulation, group_plan};
 
 const UNCHANGED_MEMBERS: [MemberOrigin; 2] = [Kept(MemberId(0)), Kept(MemberId(1))];
-const APPLY_GAP: Duration = Duration::from_secs(2);
+const CONFIG_APPLY_DELAY_BETWEEN_NODES: Duration = Duration::from_secs(2);
 
 /// Runs one simulation for each order in which the two nodes can apply a configuration change.
 fn apply_in_both_orders(
@@ -31,7 +31,7 @@ fn apply_in_both_orders(
                 },
                 origins,
             );
-            world.run_for(APPLY_GAP);
+            world.run_for(CONFIG_APPLY_DELAY_BETWEEN_NODES);
         }
         world.run_for(CONFIG_SETTLE_TIME);
         world
@@ -69,7 +69,7 @@ fn replacing_a_member_keeps_the_active_role_and_failover_still_works() {
                 link_up
             );
             world.kill(0);
-            world.run_for(APPLY_GAP);
+            world.run_for(CONFIG_APPLY_DELAY_BETWEEN_NODES);
             assert_eq!(world.active_nodes(), [1]);
         }
     }
@@ -103,7 +103,7 @@ fn a_member_without_advertisements_counts_for_link_tracking() {
     ) {
         assert_eq!(world.active_nodes(), [0]);
         world.set_link(0, 1, false);
-        world.run_for(APPLY_GAP);
+        world.run_for(CONFIG_APPLY_DELAY_BETWEEN_NODES);
         assert_eq!(world.active_nodes(), [1]);
     }
 }

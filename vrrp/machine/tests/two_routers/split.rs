@@ -30,7 +30,10 @@ fn dual_active_incident_is_reported_once_with_its_detection_source() {
         world.run_for(Duration::from_millis(1_500));
         (world.lan_cut, world.ha_cut) = ([lan_cut; 2], ha_cut);
         if expected_source == DetectionSource::Cluster {
-            world.dispatch(0, Event::SeenEpoch(world.nodes[1].gate.unwrap()));
+            world.dispatch(
+                0,
+                Event::SeenEpoch(world.nodes[1].forwarding_epoch.unwrap()),
+            );
         }
         world.run_for(ADVERT_INTERVAL * 2);
         let [(found_by, at_most)] = dual_active_reports(&world)[..] else {
@@ -49,13 +52,13 @@ fn dual_active_winner_does_not_yield_to_the_losers_committed_epoch() {
     let mut world = Simulation::settled(&PairSetup::default());
     (world.lan_cut, world.ha_cut) = ([true; 2], true);
     world.run_for(Duration::from_secs(1));
-    let lost = world.nodes[1].gate.unwrap();
+    let lost = world.nodes[1].forwarding_epoch.unwrap();
     world.drops_probes = true;
     world.lan_cut = [false; 2];
     world.run_for(ADVERT_INTERVAL * 5);
     world.dispatch(0, Event::SeenEpoch(lost));
     assert_eq!(world.active_nodes(), [0]);
-    assert!(world.nodes[0].gate > Some(lost));
+    assert!(world.nodes[0].forwarding_epoch > Some(lost));
 }
 
 #[test]
@@ -120,8 +123,8 @@ fn dual_active_after_a_full_partition_is_resolved_by_epoch_within_one_interval()
         [0, 1],
         "both are Active during the partition"
     );
-    let winner = world.nodes[1].gate.unwrap();
-    assert!(winner > world.nodes[0].gate.unwrap());
+    let winner = world.nodes[1].forwarding_epoch.unwrap();
+    assert!(winner > world.nodes[0].forwarding_epoch.unwrap());
     world.reset_measurements();
     world.lan_cut = [false; 2];
     world.ha_cut = false;
@@ -137,7 +140,7 @@ fn dual_active_after_a_full_partition_is_resolved_by_epoch_within_one_interval()
         [1],
         "the later claim wins against the better priority"
     );
-    assert_eq!(world.nodes[1].gate, Some(winner));
+    assert_eq!(world.nodes[1].forwarding_epoch, Some(winner));
     assert_eq!(
         last_transition_cause(&world, 0),
         TransitionCause::HigherEpoch(winner)
@@ -193,7 +196,7 @@ fn dual_active_without_ha_links_ends_within_an_interval_of_the_first_advert() {
 #[test]
 fn higher_epoch_in_the_raft_log_makes_the_active_node_step_down() {
     let mut world = Simulation::settled(&PairSetup::default());
-    let ours = world.nodes[0].gate.unwrap();
+    let ours = world.nodes[0].forwarding_epoch.unwrap();
     world.dispatch(0, Event::SeenEpoch(ours));
     assert_eq!(
         world.active_nodes(),
@@ -211,7 +214,7 @@ fn higher_epoch_in_the_raft_log_makes_the_active_node_step_down() {
     let [active] = world.active_nodes()[..] else {
         panic!("exactly one");
     };
-    assert!(world.nodes[active].gate.unwrap() > newer);
+    assert!(world.nodes[active].forwarding_epoch.unwrap() > newer);
 }
 
 /// An Active node that has lost its stored epoch and claimed a low one raises it above the epoch that the standby has
@@ -219,12 +222,12 @@ fn higher_epoch_in_the_raft_log_makes_the_active_node_step_down() {
 #[test]
 fn active_node_raises_its_epoch_when_the_standby_reports_a_higher_one() {
     let mut world = Simulation::settled(&PairSetup::default());
-    let ours = world.nodes[0].gate.unwrap();
+    let ours = world.nodes[0].forwarding_epoch.unwrap();
     let forgotten = Epoch(ours.0 + (5 << 8));
     world.dispatch(1, Event::SeenEpoch(forgotten));
     world.run_for(Duration::from_millis(20));
     assert_eq!(world.active_nodes(), [0]);
-    assert!(world.nodes[0].gate.unwrap() > forgotten);
+    assert!(world.nodes[0].forwarding_epoch.unwrap() > forgotten);
     assert_eq!(world.outage + world.dual_active_time, Duration::ZERO);
 }
 

@@ -95,10 +95,10 @@ fn heartbeat_timeout_speeds_up_takeover_from_a_dead_node() {
 #[test]
 fn takeover_raises_the_epoch_and_opens_the_fence_before_advertising() {
     let mut world = Simulation::settled(&PairSetup::default());
-    let before = world.nodes[0].gate.unwrap();
+    let before = world.nodes[0].forwarding_epoch.unwrap();
     world.kill(0);
     world.run_for(Duration::from_millis(100));
-    let epoch = world.nodes[1].gate.unwrap();
+    let epoch = world.nodes[1].forwarding_epoch.unwrap();
     assert!(epoch > before);
     assert_eq!(epoch.owner(), Some(NodeId(2)));
     let priority = Priority::configured(110).unwrap();
@@ -145,7 +145,7 @@ fn link_loss_fails_over_the_whole_redundancy_group_at_once() {
             down: vec![MemberId(0)]
         }
     );
-    assert_eq!(world.nodes[0].gate, None);
+    assert_eq!(world.nodes[0].forwarding_epoch, None);
     // The node drains on its other link until the peer is Active. It sends priority 0 only on the working link.
     let actions_taken: Vec<_> = world.nodes[0]
         .actions

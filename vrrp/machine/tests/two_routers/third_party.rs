@@ -33,10 +33,10 @@ fn better_third_party_router_makes_all_members_step_down() {
 #[test]
 fn lower_priority_third_party_advert_triggers_an_advert_and_announcement() {
     let mut world = Simulation::settled(&PairSetup::default());
-    let epoch = world.nodes[0].gate;
+    let epoch = world.nodes[0].forwarding_epoch;
     world.reset_measurements();
     world.dispatch(0, third_party_advert(MemberId(1), 20));
-    assert_eq!(world.nodes[0].gate, epoch);
+    assert_eq!(world.nodes[0].forwarding_epoch, epoch);
     let actions_taken: Vec<_> = world.nodes[0]
         .actions
         .iter()

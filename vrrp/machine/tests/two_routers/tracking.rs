@@ -9,14 +9,14 @@ use crate::two_routers::world::{PairSetup, Simulation, group_plan};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn lost_penalty_event(weight: u16) -> Event {
+fn lost_neighbor_penalty_event(weight: u16) -> Event {
     Event::Tracked(PriorityPenalty {
         lost: weight,
         ..PriorityPenalty::default()
     })
 }
 
-fn returning_penalty_event(weight: u16) -> Event {
+fn recovering_neighbor_penalty_event(weight: u16) -> Event {
     Event::Tracked(PriorityPenalty {
         returning: weight,
         ..PriorityPenalty::default()
@@ -37,7 +37,7 @@ fn standby_does_not_preempt_an_active_node_that_lost_tracked_neighbors() {
         Simulation::settled(&PairSetup::default()),
         preempting_pair(),
     ] {
-        world.dispatch(0, lost_penalty_event(150));
+        world.dispatch(0, lost_neighbor_penalty_event(150));
         world.run_for(SECOND * 5);
         assert_eq!(world.active_nodes(), [0]);
         assert!(
@@ -58,9 +58,9 @@ fn neighbor_flapping_for_both_nodes_causes_no_failover_without_ha_links() {
     world.reset_measurements();
     for first in [0, 1, 0, 1] {
         for event in [
-            lost_penalty_event(150),
-            returning_penalty_event(150),
-            lost_penalty_event(0),
+            lost_neighbor_penalty_event(150),
+            recovering_neighbor_penalty_event(150),
+            lost_neighbor_penalty_event(0),
         ] {
             world.dispatch(first, event.clone());
             world.run_for(Duration::from_millis(90));
@@ -75,14 +75,14 @@ fn neighbor_flapping_for_both_nodes_causes_no_failover_without_ha_links() {
 #[test]
 fn node_preempts_only_after_its_tracked_neighbors_have_fully_recovered() {
     let mut world = preempting_pair();
-    world.dispatch(0, lost_penalty_event(150));
+    world.dispatch(0, lost_neighbor_penalty_event(150));
     world.set_link(0, 0, false);
     world.run_for(SECOND);
     world.set_link(0, 0, true);
-    world.dispatch(0, returning_penalty_event(150));
+    world.dispatch(0, recovering_neighbor_penalty_event(150));
     world.run_for(SECOND);
     assert_eq!(world.active_nodes(), [1]);
-    world.dispatch(0, lost_penalty_event(0));
+    world.dispatch(0, lost_neighbor_penalty_event(0));
     world.run_for(SECOND);
     assert_eq!(world.active_nodes(), [0]);
 }
@@ -103,7 +103,7 @@ fn node_does_not_preempt_while_its_tracked_neighbors_are_unconfirmed() {
     world.dispatch(0, Event::Tracked(doubts));
     world.run_for(SECOND * 3);
     assert_eq!(world.active_nodes(), [1]);
-    world.dispatch(0, lost_penalty_event(0));
+    world.dispatch(0, lost_neighbor_penalty_event(0));
     world.run_for(SECOND);
     assert_eq!(world.active_nodes(), [0]);
 }
@@ -113,7 +113,7 @@ fn node_does_not_preempt_while_its_tracked_neighbors_are_unconfirmed() {
 #[test]
 fn standby_that_lost_all_tracked_neighbors_still_replaces_a_dead_node() {
     let mut world = Simulation::settled(&PairSetup::default());
-    world.dispatch(1, lost_penalty_event(250));
+    world.dispatch(1, lost_neighbor_penalty_event(250));
     world.kill(0);
     world.run_for(Duration::from_millis(50));
     assert_eq!(world.active_nodes(), [1]);
@@ -123,7 +123,7 @@ fn standby_that_lost_all_tracked_neighbors_still_replaces_a_dead_node() {
 #[test]
 fn tracking_penalty_lowers_the_advertised_priority_after_one_second() {
     let mut world = Simulation::settled(&PairSetup::default());
-    world.dispatch(0, lost_penalty_event(150));
+    world.dispatch(0, lost_neighbor_penalty_event(150));
     world.run_for(Duration::from_millis(990));
     world.dispatch(0, third_party_advert(MemberId(0), 80));
     assert_eq!(world.active_nodes(), [0]);

@@ -3,7 +3,8 @@
 use core::time::Duration;
 
 use types::{
-    Digest, Endpoint, FlowKey, Giid, GroupId, Hop, Name, NodeId, PerGroup, Protocol, SessionChange,
+    Endpoint, FlowKey, Giid, GroupId, Hop, Name, NodeId, PerGroup, Protocol, SessionChange,
+    SessionTableDigest,
 };
 
 use super::*;
@@ -46,7 +47,7 @@ fn standby_repair_installs_missing_sessions_and_removes_uncommitted_ones() {
     );
     assert!(matches!(newer, RepairOutcome::Added(_)), "{newer:?}");
 
-    let committed: Digest = [
+    let committed: SessionTableDigest = [
         &udp_session_record(2, STAMP_A, 2),
         &udp_session_record(3, STAMP_A, 1),
     ]
@@ -83,7 +84,10 @@ fn active_node_republishes_sessions_that_the_cluster_has_missed() {
 
     assert_eq!([unknown, newer], [RepairOutcome::Republished; 2]);
     let published = take_changes(&mut table);
-    let ranks: Vec<_> = published.iter().map(SessionChange::rank).collect();
+    let ranks: Vec<_> = published
+        .iter()
+        .map(SessionChange::epoch_and_version)
+        .collect();
     assert_eq!(ranks, [(STAMP_B.epoch, 2), (STAMP_B.epoch, 2)]);
 }
 
@@ -209,12 +213,12 @@ fn session_with_unpublished_changes_is_neither_listed_nor_repaired() {
 fn apply_repair(
     table: &mut SessionTable,
     id: u128,
-    local_rank: Option<(Epoch, u32)>,
+    local_version: Option<(Epoch, u32)>,
     committed: Option<SessionRecord>,
 ) -> RepairOutcome {
     let repair = Repair {
         id: SessionId(id),
-        local_rank,
+        local_version,
         committed,
     };
     table.repair(&repair, at_second(1), &mut Vec::new())

@@ -117,7 +117,7 @@ fn highest_epoch_and_version_win_and_install_is_idempotent() {
         InstallOutcome::Removed
     );
     assert_eq!((gone.len(), table.len()), (1, 0));
-    assert_eq!(*table.digest(), types::Digest::default());
+    assert_eq!(*table.digest(), types::SessionTableDigest::default());
     assert_eq!(
         table.install(&remove_change(1, STAMP_B, 2), at_second(2), &mut gone),
         InstallOutcome::Stale

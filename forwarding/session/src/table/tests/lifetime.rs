@@ -40,15 +40,15 @@ fn udp_session_is_established_by_the_first_reply() {
     let session = table.get(slot).unwrap();
     assert_eq!(
         (
-            session.volume(Direction::Forward).packets,
-            session.volume(Direction::Forward).bytes
+            session.traffic_counts(Direction::Forward).packets,
+            session.traffic_counts(Direction::Forward).bytes
         ),
         (1, 100)
     );
     assert_eq!(
         (
-            session.volume(Direction::Reverse).packets,
-            session.volume(Direction::Reverse).bytes
+            session.traffic_counts(Direction::Reverse).packets,
+            session.traffic_counts(Direction::Reverse).bytes
         ),
         (2, 120)
     );

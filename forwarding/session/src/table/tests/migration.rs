@@ -7,7 +7,7 @@ fn drain_sessions(mut from: SessionTable) -> Vec<MigratingSession> {
     let places = 0..from.slot_count();
     let moving = places.filter_map(|place| from.extract_at(place)).collect();
     assert!(from.is_empty());
-    assert_eq!(from.digest(), &Digest::default());
+    assert_eq!(from.digest(), &SessionTableDigest::default());
     moving
 }
 
@@ -52,8 +52,8 @@ fn migration_preserves_counters_digest_and_pending_changes() {
     assert_eq!(table.digest(), &digest);
     let found = table.lookup(&new_udp_session(2).reverse).unwrap();
     let session = table.get(found.slot).unwrap();
-    assert_eq!(session.volume(Direction::Reverse).packets, 1);
-    assert_eq!(session.volume(Direction::Forward).bytes, 100);
+    assert_eq!(session.traffic_counts(Direction::Reverse).packets, 1);
+    assert_eq!(session.traffic_counts(Direction::Forward).bytes, 100);
     let changes = take_changes(&mut table, STAMP_A);
     assert!(
         matches!(

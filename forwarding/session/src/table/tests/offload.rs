@@ -72,7 +72,7 @@ fn fast_path_counters_are_credited_to_the_original_session() {
     assert_eq!(same, session_match(slot, FORWARD));
     table.add_offloaded_traffic(same, offload_usage);
     let session = table.get(slot).unwrap();
-    let counted = session.volume(FORWARD);
+    let counted = session.traffic_counts(FORWARD);
     assert_eq!((counted.packets, counted.bytes), (9, 820));
     assert_eq!(session.last_seen(), at_second(5));
 

@@ -12,26 +12,26 @@ use std::thread::{Scope, ScopedJoinHandle};
 use anyhow::{Result, anyhow, ensure};
 
 use super::clients::{ClientMix, ClientStats, ReconnectRate};
-use super::mean_pair;
+use super::elementwise_mean;
 use crate::fast_path::traffic::{FrameSource, Recirculator};
 use crate::fast_path::{BenchContext, SMALL_SESSION_COUNT, interleave};
-use crate::forwarding::{LAB_CORE, NODE_CORE, pin_to_core};
+use crate::forwarding::{GENERATOR_CORE, NODE_CORE, pin_to_core};
 use crate::steal::CpuTicks;
 use lab::sys;
 use lab::topology::SingleNodeNetwork;
 
 /// Mean measurements over consecutive bursts of API clients, each as a pair: without and with clients. The bursts share
 /// their idle time slices, so they count as one sample.
-pub(super) struct BurstBatch {
+pub(super) struct ClientBurstMeans {
     pub(super) burst_count: usize,
     /// The forwarding rate, in packets per second.
     pub(super) rates_pps: [f64; 2],
     /// The steal time of the forwarding core, as a fraction.
-    pub(super) steal_fractions: [f64; 2],
+    pub(super) cpu_steal_fractions: [f64; 2],
 }
 
 /// Connects and disconnects all API clients on demand.
-struct BurstController<'scope, 'env> {
+struct ClientBurstController<'scope, 'env> {
     scope: &'scope Scope<'scope, 'env>,
     network: &'env SingleNodeNetwork,
     clients: &'env ClientMix,
@@ -51,7 +51,7 @@ impl BenchContext<'_> {
         network: &SingleNodeNetwork,
         (clients, reconnect_rate, seen): (&ClientMix, ReconnectRate, &mut ClientStats),
         packets: (&mut FrameSource, &mut Recirculator),
-    ) -> Result<BurstBatch> {
+    ) -> Result<ClientBurstMeans> {
         // Connecting and disconnecting take over a second, so steady bursts are made longer. A batch ends without
         // clients.
         let (stretch, seconds) = match reconnect_rate {
@@ -62,7 +62,7 @@ impl BenchContext<'_> {
         let before = seen.recoveries;
         let visit = || {
             std::thread::scope(|scope| {
-                let mut visits = BurstController {
+                let mut visits = ClientBurstController {
                     scope,
                     network,
                     clients,
@@ -78,30 +78,30 @@ impl BenchContext<'_> {
                     } else {
                         &mut idle
                     };
-                    if let Some((before, after)) = since.zip(CpuTicks::read_core(LAB_CORE)) {
-                        sum.add_between(before, after);
+                    if let Some((before, after)) = since.zip(CpuTicks::read_core(GENERATOR_CORE)) {
+                        sum.add_elapsed_ticks(before, after);
                     }
                     visits.set_connected(are_wanted)?;
-                    since = CpuTicks::read_core(LAB_CORE);
+                    since = CpuTicks::read_core(GENERATOR_CORE);
                     Ok(())
                 };
-                let slices = bench.measure_slices(packets, SMALL_SESSION_COUNT, |slice| {
-                    switch(interleave::is_slice_under_load(slice / stretch))
+                let slices = bench.rate_per_slice(packets, SMALL_SESSION_COUNT, |slice| {
+                    switch(interleave::is_time_slice_under_load(slice / stretch))
                 })?;
                 switch(false)?;
-                let mean = |rates: &[f64]| mean_pair(rates.iter().map(|it| [*it; 2]))[0];
+                let mean = |rates: &[f64]| elementwise_mean(rates.iter().map(|it| [*it; 2]))[0];
                 let slices: Vec<_> = slices.chunks_exact(stretch).map(mean).collect();
-                let turns: Vec<_> = interleave::rate_pairs(&slices).collect();
-                Ok(BurstBatch {
+                let turns: Vec<_> = interleave::unloaded_and_loaded_rates(&slices).collect();
+                Ok(ClientBurstMeans {
                     burst_count: turns.len(),
-                    rates_pps: mean_pair(turns.iter().copied()),
-                    steal_fractions: [idle, busy].map(CpuTicks::stolen_fraction),
+                    rates_pps: elementwise_mean(turns.iter().copied()),
+                    cpu_steal_fractions: [idle, busy].map(CpuTicks::stolen_fraction),
                 })
             })
         };
         let batch: Result<_> = match reconnect_rate {
             ReconnectRate::Steady => visit(),
-            ReconnectRate::Storm => with_spinning_core(NODE_CORE, visit)?,
+            ReconnectRate::Storm => with_core_kept_busy(NODE_CORE, visit)?,
         };
         ensure!(
             batch.is_err() || seen.recoveries > before,
@@ -112,7 +112,7 @@ impl BenchContext<'_> {
 }
 
 /// Runs `work` while a lowest-priority thread spins on `core`, so that the core never idles.
-fn with_spinning_core<T>(core: usize, work: impl FnOnce() -> T) -> Result<T> {
+fn with_core_kept_busy<T>(core: usize, work: impl FnOnce() -> T) -> Result<T> {
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let filler = scope.spawn(|| {
@@ -131,7 +131,7 @@ fn with_spinning_core<T>(core: usize, work: impl FnOnce() -> T) -> Result<T> {
     })
 }
 
-impl BurstController<'_, '_> {
+impl ClientBurstController<'_, '_> {
     /// Connects all clients if `wanted`, otherwise disconnects them, and waits until that is done. An error during a
     /// burst is returned on disconnect.
     fn set_connected(&mut self, wanted: bool) -> Result<()> {

@@ -22,15 +22,15 @@ const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
 const STALL_DURATION: Duration = Duration::from_secs(17);
 
 /// Number of requests with long replies that overflows the socket buffers but stays within a client's burst limit.
-const BUFFER_FILL_REQUESTS: usize = 15;
+const REQUESTS_TO_FILL_BUFFERS: usize = 15;
 
 /// WebSocket session recoveries per second, by all clients together, when they reconnect at a steady rate.
-pub(super) const STEADY_RECOVERY_RATE: u32 = 200;
+pub(super) const STEADY_RECONNECTS_PER_SECOND: u32 = 200;
 
 /// The rate at which the reconnecting clients recover their sessions.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum ReconnectRate {
-    /// A total of [`STEADY_RECOVERY_RATE`] recoveries per second.
+    /// A total of [`STEADY_RECONNECTS_PER_SECOND`] recoveries per second.
     Steady,
     /// Each client reconnects as soon as the node has replied, which saturates the node's core.
     Storm,
@@ -53,14 +53,14 @@ pub(super) struct ClientStats {
     /// The total time taken by the recoveries.
     pub(super) total_recovery_time: Duration,
     /// The longest ping round trip of the well-behaved client, including the time for which all clients are paused.
-    pub(super) slowest_pong: Duration,
+    pub(super) max_ping_round_trip: Duration,
 }
 
 impl ClientStats {
     pub(super) fn merge(&mut self, more: &Self) {
         self.recoveries += more.recoveries;
         self.total_recovery_time += more.total_recovery_time;
-        self.slowest_pong = self.slowest_pong.max(more.slowest_pong);
+        self.max_ping_round_trip = self.max_ping_round_trip.max(more.max_ping_round_trip);
     }
 }
 
@@ -71,7 +71,7 @@ impl ClientMix {
         self.with_background_clients(async {
             let restless =
                 self.run_reconnecting(ReconnectRate::Storm, |recoveries| recoveries == each);
-            Ok(tokio::try_join!(restless, self.run_stalled())?.0)
+            Ok(tokio::try_join!(restless, self.run_non_reading_client())?.0)
         })
     }
 
@@ -83,7 +83,7 @@ impl ClientMix {
         is_over: impl Fn() -> bool,
     ) -> Result<ClientStats> {
         self.with_background_clients(async {
-            let stuck = self.open_stalled().await?;
+            let stuck = self.open_non_reading_connection().await?;
             on_connected();
             let recovered = self.run_reconnecting(pace, |_| is_over()).await?;
             stuck.drain_and_log_out().await.map(|()| recovered)
@@ -100,12 +100,12 @@ impl ClientMix {
             .enable_all()
             .build()?;
         runtime.block_on(async {
-            let (mut good, mut slowest_pong) =
+            let (mut good, mut max_ping_round_trip) =
                 (self.connector.open_session().await?, Duration::ZERO);
             // The other branches are dropped when one completes.
             let (recoveries, total_recovery_time) = tokio::select! {
                 done = self.with_idle_clients(others) => done?,
-                failed = self.ping_loop(&mut good, &mut slowest_pong) => match failed? {},
+                failed = self.ping_loop(&mut good, &mut max_ping_round_trip) => match failed? {},
                 failed = self.send_garbage() => match failed? {},
                 failed = self.handle_pauses() => match failed? {},
             };
@@ -113,7 +113,7 @@ impl ClientMix {
             Ok(ClientStats {
                 recoveries,
                 total_recovery_time,
-                slowest_pong,
+                max_ping_round_trip,
             })
         })
     }
@@ -164,7 +164,7 @@ impl ClientMix {
         let one = async |_| {
             let (mut connection, mut recoveries) = (self.connector.open_session().await?, 0);
             let mut turns = tokio::time::interval(
-                Duration::from_secs(CONCURRENT_CLIENTS.into()) / STEADY_RECOVERY_RATE,
+                Duration::from_secs(CONCURRENT_CLIENTS.into()) / STEADY_RECONNECTS_PER_SECOND,
             );
             while !is_enough(recoveries) {
                 if pace == ReconnectRate::Steady {
@@ -180,7 +180,7 @@ impl ClientMix {
     }
 
     /// Opens a connection that has requested long replies and reads none of them.
-    async fn open_stalled(&self) -> Result<Connection> {
+    async fn open_non_reading_connection(&self) -> Result<Connection> {
         let mut connection = self.connector.open_session().await?;
         let wide =
             |count| json!({ "channel": "events", "query": { "types": vec!["system"; count] } });
@@ -188,16 +188,16 @@ impl ClientMix {
         connection
             .call(json!({ "type": "subscribe", "subscriptions": subscriptions }))
             .await?;
-        for _ in 0..BUFFER_FILL_REQUESTS {
+        for _ in 0..REQUESTS_TO_FILL_BUFFERS {
             connection.send(&large_reply_request()).await?;
         }
         Ok(connection)
     }
 
     /// Runs a client that keeps requesting long replies without reading, until it is disconnected.
-    async fn run_stalled(&self) -> Result<()> {
+    async fn run_non_reading_client(&self) -> Result<()> {
         let (mut connection, until) = (
-            self.open_stalled().await?,
+            self.open_non_reading_connection().await?,
             self.clock.now() + STALL_DURATION,
         );
         while self.clock.now() < until && connection.send(&large_reply_request()).await.is_ok() {

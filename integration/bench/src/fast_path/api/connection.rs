@@ -67,7 +67,7 @@ pub(super) struct Connection {
 
 impl Connector {
     /// Creates a connector that trusts the self-signed certificate of the node whose files are in `home`.
-    pub(super) fn trusting_node(home: &Path) -> Result<Self> {
+    pub(super) fn with_node_certificate(home: &Path) -> Result<Self> {
         let file = home.join(format!("data/api-{}.crt", API_ADDRESS.ip()));
         let mut roots = rustls::RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(file).context("the node serves no API")?)?;

@@ -17,14 +17,14 @@ use comfy_table::Table;
 use runtime::{Clock, watch};
 use serde_json::json;
 
-use super::interleave::is_slice_under_load;
+use super::interleave::is_time_slice_under_load;
 use super::routers::RunningRouter;
 use super::traffic::{FrameSource, Recirculator};
 use super::{BenchContext, SMALL_SESSION_COUNT, TrafficProfile, interleave, wait_for_forwarding};
 use crate::forwarding::session::device_mac;
 use crate::forwarding::{Family, FrameSizes, NODE_CORE, check_cores, pin_to_core};
 use crate::report::{BenchCase, TableFormat, absolute_target_case, json_report, print_verdicts};
-use bursts::BurstBatch;
+use bursts::ClientBurstMeans;
 use clients::{ClientMix, ClientStats, ReconnectRate};
 use connection::Connector;
 use lab::failure::OutputFormat;
@@ -99,7 +99,7 @@ pub(crate) fn run(args: &ApiArgs) -> ExitCode {
 
 fn new_client_mix(args: &ApiArgs, sandbox: &Sandbox, clock: Clock) -> Result<ClientMix> {
     Ok(ClientMix {
-        connector: Connector::trusting_node(&sandbox.directory().join("a"))?,
+        connector: Connector::with_node_certificate(&sandbox.directory().join("a"))?,
         idle_clients: args.idle.into(),
         reconnects_per_round: args.reconnects.div_ceil(args.rounds),
         clock,
@@ -131,18 +131,18 @@ fn run_benchmark(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
     for number in 1..=args.rounds {
         progress.step(&format!("round {number} of {}", args.rounds));
         let switch = |slice| {
-            client_mix.paused.send(!is_slice_under_load(slice));
+            client_mix.paused.send(!is_time_slice_under_load(slice));
             Ok(())
         };
         let slices =
-            || bench.measure_slices((&mut offer, &mut carousel), SMALL_SESSION_COUNT, switch);
+            || bench.rate_per_slice((&mut offer, &mut carousel), SMALL_SESSION_COUNT, switch);
         rounds.push(run_long_round(&network, &running, &client_mix, slices)?);
         running.check_running()?;
     }
     let closed = running.metric("websocket", "slow-disconnects")?;
     let (mut cases, mut visited) = (Vec::new(), Vec::new());
     for pace in [ReconnectRate::Steady, ReconnectRate::Storm] {
-        let (mut batches, mut stats) = (Vec::<BurstBatch>::new(), ClientStats::default());
+        let (mut batches, mut stats) = (Vec::<ClientBurstMeans>::new(), ClientStats::default());
         while let made = batches.iter().map(|it| it.burst_count).sum::<usize>()
             && (made < args.visits.into() || stats.recoveries < args.reconnects)
         {
@@ -151,7 +151,7 @@ fn run_benchmark(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
             batches.push(bench.measure_bursts(&network, clients, (&mut offer, &mut carousel))?);
         }
         running.check_running()?;
-        let detached = bench.detached_sessions(&running)?;
+        let detached = bench.detached_websocket_sessions(&running)?;
         cases.extend(burst_cases(pace, &batches, &stats, detached)?);
         let rates = batches.iter().map(|it| it.rates_pps).collect();
         visited.push((pace, RoundResult::new(rates, stats, &running)?));
@@ -206,7 +206,9 @@ fn run_long_round(
             let counted = slices();
             client_mix.paused.send(false);
             // Discard the slices in which the clients had finished, which would understate the cost.
-            rates.extend(interleave::rate_pairs(&counted?).filter(|_| !clients.is_finished()));
+            rates.extend(
+                interleave::unloaded_and_loaded_rates(&counted?).filter(|_| !clients.is_finished()),
+            );
         }
         let stats = clients
             .join()
@@ -218,7 +220,7 @@ fn run_long_round(
 
 impl BenchContext<'_> {
     /// The number of detached sessions, once the node's metrics show that the last client has disconnected.
-    fn detached_sessions(&self, running: &RunningRouter) -> Result<f64> {
+    fn detached_websocket_sessions(&self, running: &RunningRouter) -> Result<f64> {
         let figure = |name| running.metric("websocket", name);
         self.wait_until("the clients to disconnect", || {
             Ok(figure("sessions attached")? < 1.0)
@@ -227,7 +229,7 @@ impl BenchContext<'_> {
     }
 }
 
-fn mean_pair(pairs: impl Iterator<Item = [f64; 2]>) -> [f64; 2] {
+fn elementwise_mean(pairs: impl Iterator<Item = [f64; 2]>) -> [f64; 2] {
     let (count, calm, busy) = pairs.fold((0.0, 0.0, 0.0), |sums, [calm, busy]| {
         (sums.0 + 1.0, sums.1 + calm, sums.2 + busy)
     });
@@ -258,7 +260,7 @@ fn results_table(rounds: &[RoundResult], visits: &[(ReconnectRate, RoundResult)]
         .iter()
         .map(|(pace, all)| (burst_label(*pace).to_owned(), all));
     for (name, round) in named.chain(visits) {
-        let [calm, beside] = mean_pair(round.rate_pairs.iter().copied()).map(|it| it / 1e3);
+        let [calm, beside] = elementwise_mean(round.rate_pairs.iter().copied()).map(|it| it / 1e3);
         table.add_row([
             name,
             format!("{calm:.0} kpps"),
@@ -267,7 +269,7 @@ fn results_table(rounds: &[RoundResult], visits: &[(ReconnectRate, RoundResult)]
                 "{} in {:.1?}",
                 round.stats.recoveries, round.stats.total_recovery_time
             ),
-            format!("{:.1?}", round.stats.slowest_pong),
+            format!("{:.1?}", round.stats.max_ping_round_trip),
             format!("{:.1} MiB", round.memory_mib),
         ]);
     }
@@ -293,16 +295,17 @@ fn forwarding_cost_case(
 
 fn burst_cases(
     pace: ReconnectRate,
-    batches: &[BurstBatch],
+    batches: &[ClientBurstMeans],
     stats: &ClientStats,
     detached: f64,
 ) -> Result<[BenchCase; 2]> {
-    let [calm, busy] = mean_pair(batches.iter().map(|it| it.steal_fractions)).map(|it| it * 100.0);
+    let [calm, busy] =
+        elementwise_mean(batches.iter().map(|it| it.cpu_steal_fractions)).map(|it| it * 100.0);
     let (awake, least) = match pace {
-        ReconnectRate::Steady => ("", clients::STEADY_RECOVERY_RATE * 9 / 10),
+        ReconnectRate::Steady => ("", clients::STEADY_RECONNECTS_PER_SECOND * 9 / 10),
         ReconnectRate::Storm => (
             " whose core is kept awake",
-            2 * clients::STEADY_RECOVERY_RATE,
+            2 * clients::STEADY_RECONNECTS_PER_SECOND,
         ),
     };
     let against = format!(
@@ -343,7 +346,7 @@ fn round_cases(
     let later = every().skip(2).map(|it| it.memory_mib);
     let grown = later.fold(second, f64::max) - second;
     let slowest = every()
-        .map(|it| it.stats.slowest_pong)
+        .map(|it| it.stats.max_ping_round_trip)
         .max()
         .unwrap_or_default();
     let has_closed = closed >= f64::from(u32::try_from(rounds.len())?);

@@ -5,7 +5,7 @@ use forwarding::io::port::{Offload, Port as _, RawSocket, RxBatch};
 use nix::net::if_::if_nametoindex;
 use types::{Epoch, EpochGate, GroupId, Instant, MacAddr};
 use wire::packet::{Frame, parse};
-use xdp::{Flow, FlowGroups, Flows, InterfaceSlot, Mode, NextHopSlot, Program, Receiver};
+use xdp::{AttachMode, Flow, FlowGroups, Flows, InterfaceSlot, NextHopSlot, Program, Receiver};
 
 use lab::sys::PacketRing;
 
@@ -62,9 +62,9 @@ impl Relay {
     pub(super) fn open(mode: RxMode, mac: MacAddr) -> anyhow::Result<Self> {
         let lan = if_nametoindex("lan0")?;
         let (mut program, control, _next_hops) = Program::load(FLOW_CAPACITY)?;
-        let device = program.attach(lan, Mode::Driver)?;
+        let device = program.attach(lan, AttachMode::Driver)?;
         let gate = EpochGate::closed();
-        gate.mirror_to(control.gate(GroupId::First, Instant::START)?);
+        gate.mirror_to_kernel(control.epoch_fence(GroupId::First, Instant::START)?);
         gate.open(Epoch(1));
         program.redirect_to_xsk(device, [mac; 3])?;
         let rx = match mode {
@@ -124,11 +124,11 @@ fn session_flows(frame: &[u8], ingress: InterfaceSlot) -> Option<[Flow; 2]> {
     let (key, next_hop) = (ip.flow_key()?, NextHopSlot::all().next()?);
     Some([key, key.reversed()].map(|key| Flow {
         ingress,
-        mac: ip.dst_mac,
+        ingress_dst_mac: ip.dst_mac,
         ingress_key: key,
         egress_key: key,
         next_hop,
         generation: 0,
-        groups: FlowGroups::default(),
+        redundancy_groups: FlowGroups::default(),
     }))
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use nix::unistd::Pid;
 
-use crate::forwarding::{LAB_CORE, NODE_CORE, pin_to_core, set_affinity};
+use crate::forwarding::{GENERATOR_CORE, NODE_CORE, pin_to_core, set_affinity};
 use crate::peer::{program_path, run_to_completion};
 use lab::host::{Host, NetChange};
 use lab::link::Wire;
@@ -21,7 +21,9 @@ use lab::observe::Observer;
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::dual_router;
-use lab::topology::pair_witness::{CLIENT, LAN_GATEWAY, SERVER, WAN_ADDRESS, default_prefix, net};
+use lab::topology::pair_witness::{
+    CLIENT, LAN_GATEWAY, SERVER, WAN_ADDRESS, default_prefix, ip_prefix,
+};
 use lab::topology::svr_peers::{SvrOptions, adjacency_config, authority_config};
 
 /// The links between the routers: device, network and vector name. The branch has host address .1 and the hub .2.
@@ -83,7 +85,7 @@ impl RouterChain {
                 to: default_prefix(),
                 via: via.into(),
             };
-            host.apply(&[NetChange::Address(device, net(address, 24)), route])?;
+            host.apply(&[NetChange::Address(device, ip_prefix(address, 24)), route])?;
         }
         Ok(Self {
             branch,
@@ -105,7 +107,7 @@ impl RouterChain {
         for (site, other) in [(&self.branch, &self.hub), (&self.hub, &self.branch)] {
             let ((device, address), own, remote) =
                 (site.edge_interface, site.host_number, other.host_number);
-            let beyond = net(other.edge_interface.1, 24).trunc();
+            let beyond = ip_prefix(other.edge_interface.1, 24).trunc();
             site.run_ip_command(&format!("address add {address}/24 dev {device}"))?;
             site.run_ip_command(&format!("address add 198.51.100.{own}/24 dev net0"))?;
             site.run_ip_command(&format!("route add {beyond} via 198.51.100.{remote}"))?;
@@ -136,7 +138,7 @@ impl RouterChain {
                 format!("address add 198.19.2.{own}/24 dev tun0"),
                 format!(
                     "route replace {} via 198.19.2.{remote}",
-                    net(other.edge_interface.1, 24).trunc()
+                    ip_prefix(other.edge_interface.1, 24).trunc()
                 ),
             ] {
                 site.run_ip_command(&line)?;
@@ -166,9 +168,9 @@ impl ChainRouter {
         std::fs::write(self.directory.join("site.conf"), self.configuration(peers))?;
         let mut command = Command::new(&self.program);
         command.args(["node", "--config"]).arg(bootstrap);
-        set_affinity(Pid::from_raw(0), &[LAB_CORE, NODE_CORE])?;
+        set_affinity(Pid::from_raw(0), &[GENERATOR_CORE, NODE_CORE])?;
         let process = Process::start(&self.host, self.name, command, &self.directory.join("log"));
-        pin_to_core(LAB_CORE)?;
+        pin_to_core(GENERATOR_CORE)?;
         self.process = Some(process?);
         Ok(())
     }
@@ -179,7 +181,7 @@ impl ChainRouter {
     }
 
     /// Moves all threads of the node off the forwarding core.
-    pub(super) fn leave_forwarding_core(&self) -> Result<()> {
+    pub(super) fn move_threads_off_forwarding_core(&self) -> Result<()> {
         for (id, _) in self.thread_ids_and_names()? {
             set_affinity(Pid::from_raw(id), &[NODE_CORE])?;
         }
@@ -286,7 +288,7 @@ impl ChainRouter {
              {router} service-route files service-name files\n{router} service-route files {delivery}\n\
              {router} node {name} session-processor-mode manual\n{router} node {name} session-processor-count 1\n\
              {router} routing default-instance static-route {} 1 next-hop 198.51.100.{remote}",
-            net(beyond, 24).trunc()
+            ip_prefix(beyond, 24).trunc()
         );
         let wires =
             INTER_ROUTER_LINKS.map(|(device, network, _)| (device, format!("{network}.{own}")));

@@ -12,11 +12,11 @@ use nix::unistd::Pid;
 use serde_json::{Value, json};
 use types::Instant;
 
+use super::case_without_baseline;
 use super::chain::RouterChain;
-use super::standalone_case;
 use super::streams::DownloadRunner;
 use crate::fast_path::BenchContext;
-use crate::forwarding::{LAB_CORE, NODE_CORE, set_affinity};
+use crate::forwarding::{GENERATOR_CORE, NODE_CORE, set_affinity};
 use crate::peer::{program_path, run_to_completion};
 use crate::report::{BenchCase, median};
 use lab::cluster::{Cluster, Member};
@@ -61,7 +61,7 @@ impl BenchContext<'_> {
         };
         let (_branch, mut hub, all) = self.start_nat_downloads("restart", count, options)?;
         let lost = self.clock.now();
-        hub.wipe()?;
+        hub.kill_and_delete_data()?;
         hub.start()?;
         let what =
             format!("the hub restarts, the branch is behind a NAT with BFD at {FAST_BFD_MS} ms");
@@ -71,7 +71,7 @@ impl BenchContext<'_> {
     pub(super) fn measure_takeover(&self, count: u16, options: SvrOptions) -> Result<BenchCase> {
         let (mut branch, _hub, all) = self.start_nat_downloads("takeover", count, options)?;
         let lost = self.clock.now();
-        branch.halt(Side::A)?;
+        branch.suspend_and_cut_links(Side::A)?;
         self.measure_recovery(
             ("the other router takes over behind a NAT", options),
             &branch.observer(Side::B),
@@ -101,7 +101,7 @@ impl BenchContext<'_> {
             Member::Node(side) => svr_peers::dual_router_branch_files(side, home, timers, options),
             Member::Witness => Vec::new(),
         };
-        set_affinity(Pid::from_raw(0), &[LAB_CORE, NODE_CORE])?;
+        set_affinity(Pid::from_raw(0), &[GENERATOR_CORE, NODE_CORE])?;
         let mut branch = Cluster::prepare(PairNetwork::build()?, tandem, &home, files)?;
         let mut hub = Hub::build(branch.network(), tandem, &home.join("hub"), options)?;
         let nft = Command::new(program_path("nft")?);
@@ -165,10 +165,12 @@ impl BenchContext<'_> {
         let outage =
             Duration::from_nanos(up.saturating_sub(self.clock.unix_nanos(lost))).as_millis();
         let [half, whole] = recovered.map(after);
-        let resumed = all
-            .iter()
-            .filter(|it| it.is_complete())
-            .filter_map(|it| it.arrivals.iter().map(|at| after(*at)).find(|ms| *ms > 0.0));
+        let resumed = all.iter().filter(|it| it.is_complete()).filter_map(|it| {
+            it.read_times
+                .iter()
+                .map(|at| after(*at))
+                .find(|ms| *ms > 0.0)
+        });
         let mut times: Vec<_> = resumed.collect();
         times.sort_by(f64::total_cmp);
         let (middle, worst) = median(&times)
@@ -189,7 +191,7 @@ impl BenchContext<'_> {
             "resumed": times.len(), "resumed_median_ms": middle, "resumed_worst_ms": worst,
         });
         let name = format!("{count} downloads, {what}, {}", options.recovery_mode);
-        Ok(standalone_case(
+        Ok(case_without_baseline(
             name,
             half,
             bar,

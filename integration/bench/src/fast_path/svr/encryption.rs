@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::chain::RouterChain;
 use crate::fast_path::BenchContext;
-use crate::forwarding::{LAB_CORE, NODE_CORE, set_affinity};
+use crate::forwarding::{GENERATOR_CORE, NODE_CORE, set_affinity};
 use crate::peer::{check_programs, program_path, run_for_stdout};
 use crate::report::{BenchCase, ratio_case};
 
@@ -48,7 +48,7 @@ impl BenchContext<'_> {
                 encrypted: true,
                 ..SvrOptions::default()
             }))?;
-            set_affinity(Pid::from_raw(0), &[LAB_CORE, NODE_CORE])?;
+            set_affinity(Pid::from_raw(0), &[GENERATOR_CORE, NODE_CORE])?;
             self.measure_iperf(&chain)?
         };
         let chain = RouterChain::build(self.sandbox)?;

@@ -13,12 +13,12 @@ use serde_json::{Value, json};
 use types::{Endpoint, FlowKey, MacAddr, Protocol};
 use wire::build::{FrameParts, TcpHeaderSource, rebuild_frame};
 use wire::svr::{
-    Attributes, ControlType, Header, IV_LEN, MetadataKey, TcpNumbers, TimeWindow, WaypointPair,
+    Attributes, ControlType, Header, IV_LEN, MetadataKey, TcpSeqAck, TimeWindow, WaypointPair,
     write,
 };
 
 use super::chain::{ChainRouter, RouterChain};
-use super::{LoadedChain, RATE_TEST_SESSIONS, standalone_case};
+use super::{ChainWithGenerator, RATE_TEST_SESSIONS, case_without_baseline};
 use crate::fast_path::traffic::open_frame_sender;
 use crate::fast_path::{BenchContext, interleave};
 use crate::forwarding::session::device_mac;
@@ -31,7 +31,7 @@ use lab::topology::svr_peers::SVR_KEY_SECRET;
 /// Forged requests per second.
 const FLOOD_PPS: f64 = 100_000.0;
 /// Factor by which the measurement of forged requests is longer than the benchmark's `--seconds`.
-const DURATION_FACTOR: u64 = 10;
+const FLOOD_DURATION_MULTIPLIER: u64 = 10;
 /// Interval for checking whether the next batch of forged requests is due.
 const SEND_POLL_INTERVAL: Duration = Duration::from_micros(200);
 /// The device of a link on which no router listens, to which the flood goes during the baseline measurement.
@@ -59,8 +59,8 @@ struct FloodStats {
 }
 
 impl BenchContext<'_> {
-    pub(super) fn measure_forgery(&self, loaded: &mut LoadedChain) -> Result<BenchCase> {
-        let LoadedChain {
+    pub(super) fn measure_forgery(&self, loaded: &mut ChainWithGenerator) -> Result<BenchCase> {
+        let ChainWithGenerator {
             recirculator,
             frame_source,
             chain,
@@ -75,17 +75,20 @@ impl BenchContext<'_> {
         let before = rejected_counts(branch)?;
         let (is_on, is_over) = (AtomicBool::new(false), AtomicBool::new(false));
         let long = BenchContext {
-            seconds: self.seconds * DURATION_FACTOR,
+            seconds: self.seconds * FLOOD_DURATION_MULTIPLIER,
             ..*self
         };
         let switch = |slice| {
-            is_on.store(interleave::is_slice_under_load(slice), Ordering::Relaxed);
+            is_on.store(
+                interleave::is_time_slice_under_load(slice),
+                Ordering::Relaxed,
+            );
             Ok(())
         };
         let (rates, spent) = std::thread::scope(|scope| {
             let flood = scope.spawn(|| self.send_flood(&maker, &links, branch, [&is_on, &is_over]));
             let rates =
-                long.measure_slices((frame_source, recirculator), RATE_TEST_SESSIONS, switch);
+                long.rate_per_slice((frame_source, recirculator), RATE_TEST_SESSIONS, switch);
             is_over.store(true, Ordering::Relaxed);
             anyhow::Ok((
                 rates?,
@@ -96,7 +99,7 @@ impl BenchContext<'_> {
         })?;
         let after = rejected_counts(branch)?;
         let accepted = branch.metric("session-recovery", "received-enable-metadata")?;
-        let slowdown = interleave::load_cost_percent(interleave::rate_pairs(&rates))
+        let slowdown = interleave::load_cost_percent(interleave::unloaded_and_loaded_rates(&rates))
             .context("too few samples")?;
         let counted = [after[0] - before[0], after[1] - before[1], accepted];
         Ok(forgery_case(slowdown, spent, counted))
@@ -166,7 +169,7 @@ fn forgery_case(
     });
     let is_counted = forged > sent * 0.3 && stale > sent * 0.6;
     let pass = cost + margin < 10.0 && accepted < 1.0 && is_counted && rate > FLOOD_PPS * 0.9;
-    standalone_case("forged requests".to_owned(), cost, bar, pass, details)
+    case_without_baseline("forged requests".to_owned(), cost, bar, pass, details)
 }
 
 impl ForgedRequestBuilder {
@@ -206,7 +209,9 @@ impl ForgedRequestBuilder {
             ),
         ];
         let attributes = Attributes {
-            sender_view: Some(WaypointPair::from_inbound_key(&self.flow_key).mirrored()),
+            endpoints_seen_by_sender: Some(
+                WaypointPair::from_inbound_key(&self.flow_key).as_seen_by_peer(),
+            ),
             ..Attributes::default()
         };
         let frames = kinds.map(|(secret, sent_us, src)| {
@@ -214,8 +219,8 @@ impl ForgedRequestBuilder {
                 security_id: Some(1),
                 control: Some(ControlType::EnableMetadata),
                 responder_port: Some(hub.port),
-                router: Some("hub"),
-                receiver: Some("branch"),
+                sender_name: Some("hub"),
+                receiver_name: Some("branch"),
                 sent_us: Some(sent_us),
                 ..Header::default()
             };
@@ -237,7 +242,7 @@ impl ForgedRequestBuilder {
                 },
                 tos: 0,
                 ttl: 255,
-                segment: TcpHeaderSource::Generated(TcpNumbers::default()),
+                tcp_header: TcpHeaderSource::Generated(TcpSeqAck::default()),
                 data: &payload,
             };
             rebuild_frame(&mut frame, &remade).context("no such frame")?;

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 use super::datagram::Endpoints;
 use super::traffic::{FrameSource, Recirculator};
-use super::{BenchContext, FIRST_CLIENT, count_after_drain};
+use super::{BenchContext, FIRST_CLIENT, final_received_count};
 use crate::forwarding::check_cores;
 use crate::forwarding::session::device_mac;
 use crate::peer::check_programs;
@@ -31,7 +31,7 @@ use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::pair_witness::SERVER;
 use lab::topology::svr_peers::SvrOptions;
-use path_failure::ProbePlacement;
+use path_failure::ProbeSessionPath;
 
 /// Number of sessions during the packet rate measurement.
 const RATE_TEST_SESSIONS: u32 = 8_192;
@@ -99,7 +99,7 @@ struct TransportResult {
 }
 
 /// A router chain with its traffic generator.
-struct LoadedChain {
+struct ChainWithGenerator {
     recirculator: Recirculator,
     frame_source: FrameSource,
     chain: RouterChain,
@@ -141,8 +141,8 @@ fn run_benchmark(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
     }
     if wants(SvrBenchPart::PathFailure) {
         for probe in [
-            ProbePlacement::OnSurvivingPath,
-            ProbePlacement::OnFailingPath,
+            ProbeSessionPath::OnSurvivingPath,
+            ProbeSessionPath::OnFailingPath,
         ] {
             progress.step(&format!(
                 "a path with {} sessions fails, {}",
@@ -152,7 +152,7 @@ fn run_benchmark(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
             cases.push(bench.measure_path_failure(args.moved, probe)?);
         }
         progress.step("the same with traffic in all of them");
-        cases.push(bench.measure_busy_failure(args.moved)?);
+        cases.push(bench.measure_path_failure_under_load(args.moved)?);
     }
     if wants(SvrBenchPart::Recovery) {
         for recovery in ["packet-based", "inactivity-based"] {
@@ -224,7 +224,7 @@ fn tunnel_comparison_case(
 }
 
 /// Builds a benchmark case that has a target but no baseline for comparison.
-fn standalone_case(
+fn case_without_baseline(
     name: String,
     ours: f64,
     target: String,
@@ -260,7 +260,10 @@ impl BenchContext<'_> {
         ])
     }
 
-    fn measure_tandem(&self, peers: Option<SvrOptions>) -> Result<(TransportResult, LoadedChain)> {
+    fn measure_tandem(
+        &self,
+        peers: Option<SvrOptions>,
+    ) -> Result<(TransportResult, ChainWithGenerator)> {
         let mut chain = RouterChain::build(self.sandbox)?;
         chain.start(peers)?;
         let mut loaded = self.attach_generator(chain, RATE_TEST_SESSIONS)?;
@@ -271,11 +274,11 @@ impl BenchContext<'_> {
         loaded
             .frame_source
             .send_paced(RATE_TEST_SESSIONS, SLOW_PATH_PPS, self.clock)?;
-        count_after_drain(&loaded.recirculator)?;
+        final_received_count(&loaded.recirculator)?;
         let first = time(&loaded.chain)?.saturating_sub(before) / RATE_TEST_SESSIONS;
         self.finish_svr_handshakes(&mut loaded, RATE_TEST_SESSIONS)?;
-        loaded.chain.branch.leave_forwarding_core()?;
-        loaded.chain.hub.leave_forwarding_core()?;
+        loaded.chain.branch.move_threads_off_forwarding_core()?;
+        loaded.chain.hub.move_threads_off_forwarding_core()?;
         let name = peers.map_or("Tandem, plain forwarding", |_| "Tandem, between waypoints");
         let result = self.measure_transport(name, &mut loaded)?;
         Ok((
@@ -301,7 +304,7 @@ impl BenchContext<'_> {
 
     /// Attaches the generator for `sessions` sessions, and waits until the chain forwards. The probe packets use a
     /// separate session.
-    fn attach_generator(&self, chain: RouterChain, sessions: u32) -> Result<LoadedChain> {
+    fn attach_generator(&self, chain: RouterChain, sessions: u32) -> Result<ChainWithGenerator> {
         let recirculator = Recirculator::start(&chain.sink, "wan0", &chain.generator)?;
         let ends = Endpoints {
             client_mac: device_mac(&chain.generator, "lan0")?,
@@ -319,7 +322,7 @@ impl BenchContext<'_> {
         // A router checks once a second which devices accept XDP-redirected frames.
         std::thread::sleep(Duration::from_millis(1_500));
         let frame_source = FrameSource::new(&chain.generator, ends, sessions, &[FRAME_BYTES])?;
-        Ok(LoadedChain {
+        Ok(ChainWithGenerator {
             recirculator,
             frame_source,
             chain,
@@ -327,14 +330,14 @@ impl BenchContext<'_> {
     }
 
     /// Sends more packets in the opened sessions until one pass over all of them adds no SVR metadata.
-    fn finish_svr_handshakes(&self, loaded: &mut LoadedChain, sessions: u32) -> Result<()> {
+    fn finish_svr_handshakes(&self, loaded: &mut ChainWithGenerator, sessions: u32) -> Result<()> {
         let (frame_source, branch) = (&mut loaded.frame_source, loaded.chain.branch.observer());
         std::thread::sleep(ONE_WAY_ACK_DELAY);
         frame_source.send_paced(sessions * 2, SLOW_PATH_PPS, self.clock)?;
         self.wait_until("sessions without metadata", || {
             let before = branch.metric("metadata", "added")?;
             frame_source.send_paced(sessions * 2, SLOW_PATH_PPS * 2.0, self.clock)?;
-            count_after_drain(&loaded.recirculator)?;
+            final_received_count(&loaded.recirculator)?;
             Ok(branch.metric("metadata", "added")? == before)
         })
     }
@@ -342,9 +345,9 @@ impl BenchContext<'_> {
     fn measure_transport(
         &self,
         name: &'static str,
-        loaded: &mut LoadedChain,
+        loaded: &mut ChainWithGenerator,
     ) -> Result<TransportResult> {
-        let LoadedChain {
+        let ChainWithGenerator {
             recirculator,
             frame_source,
             chain,

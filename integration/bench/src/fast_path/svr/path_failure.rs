@@ -8,8 +8,8 @@ use anyhow::{Result, anyhow};
 use serde_json::json;
 
 use super::chain::{RouterChain, SECOND_PATH_PORT};
-use super::{FRAME_BYTES, LoadedChain, SLOW_PATH_PPS, standalone_case};
-use crate::fast_path::{BenchContext, count_after_drain};
+use super::{ChainWithGenerator, FRAME_BYTES, SLOW_PATH_PPS, case_without_baseline};
+use crate::fast_path::{BenchContext, final_received_count};
 use crate::report::BenchCase;
 use lab::topology::pair_witness::SERVER;
 use lab::topology::svr_peers::SvrOptions;
@@ -27,7 +27,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Which SVR path carries the probe session, which sends a packet every millisecond while all others are idle.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum ProbePlacement {
+pub(super) enum ProbeSessionPath {
     /// The probe session is on the surviving path, where it must lose no packet.
     OnSurvivingPath,
     /// The probe session is the last one on the failing path, and must move without waiting behind the idle ones.
@@ -40,17 +40,17 @@ impl BenchContext<'_> {
     pub(super) fn measure_path_failure(
         &self,
         sessions: u32,
-        probe: ProbePlacement,
+        probe: ProbeSessionPath,
     ) -> Result<BenchCase> {
         let loaded = self.load_first_path(sessions)?;
         let socket = loaded
             .chain
             .generator
             .run(|| UdpSocket::bind("0.0.0.0:0"))??;
-        let port = SECOND_PATH_PORT + u16::from(probe == ProbePlacement::OnFailingPath);
+        let port = SECOND_PATH_PORT + u16::from(probe == ProbeSessionPath::OnFailingPath);
         self.send_probes((&socket, port), |sent| sent == HANDSHAKE_PACKETS)?;
         let (before, is_over) = (
-            count_after_drain(&loaded.recirculator)?,
+            final_received_count(&loaded.recirculator)?,
             AtomicBool::new(false),
         );
         let processors = || {
@@ -61,7 +61,7 @@ impl BenchContext<'_> {
         let (moves, sent) = std::thread::scope(|scope| {
             let probing = scope
                 .spawn(|| self.send_probes((&socket, port), |_| is_over.load(Ordering::Relaxed)));
-            let moves = self.cut_and_wait(&loaded.chain, sessions);
+            let moves = self.cut_link_and_wait_for_moves(&loaded.chain, sessions);
             is_over.store(true, Ordering::Relaxed);
             anyhow::Ok((
                 moves?,
@@ -74,10 +74,10 @@ impl BenchContext<'_> {
         let [branch_s, hub_s] = [(branch, at_branch), (hub, at_hub)]
             .map(|(now, then)| now.saturating_sub(then).as_secs_f64());
         let lost = sent.saturating_sub(u32::try_from(
-            count_after_drain(&loaded.recirculator)? - before,
+            final_received_count(&loaded.recirculator)? - before,
         )?);
         let (whose, most) = probe.loss_target();
-        let MoveStats {
+        let SessionMoveStats {
             sessions_moved,
             duration_s,
             modify_queue_depth,
@@ -92,7 +92,7 @@ impl BenchContext<'_> {
             && modify_queue_depth > 0.0
             && lost <= most;
         let details = json!({ "moved_at_the_hub": sessions_moved, "queued": modify_queue_depth, "sent": sent, "lost": lost, "processors_s": [branch_s, hub_s] });
-        Ok(standalone_case(
+        Ok(case_without_baseline(
             format!("a path with {sessions} sessions fails, {}", probe.as_str()),
             duration_s,
             bar,
@@ -103,8 +103,8 @@ impl BenchContext<'_> {
 
     /// Measures a path failure while all sessions carry traffic, so that they move without rate limiting. The generator
     /// and both routers share the cores.
-    pub(super) fn measure_busy_failure(&self, sessions: u32) -> Result<BenchCase> {
-        let LoadedChain {
+    pub(super) fn measure_path_failure_under_load(&self, sessions: u32) -> Result<BenchCase> {
+        let ChainWithGenerator {
             mut frame_source,
             chain,
             recirculator: _kept,
@@ -115,7 +115,7 @@ impl BenchContext<'_> {
         })?;
         let (before, is_over) = (chain.hub.second_path_packets()?, AtomicBool::new(false));
         let (
-            MoveStats {
+            SessionMoveStats {
                 sessions_moved,
                 duration_s,
                 ..
@@ -133,7 +133,7 @@ impl BenchContext<'_> {
                     is_over.load(Ordering::Relaxed)
                 })
             });
-            let moves = self.cut_and_wait(&chain, sessions);
+            let moves = self.cut_link_and_wait_for_moves(&chain, sessions);
             is_over.store(true, Ordering::Relaxed);
             let sent = probing
                 .join()
@@ -151,10 +151,10 @@ impl BenchContext<'_> {
         );
         let pass = sessions_moved >= f64::from(sessions) && duration_s < 2.0 && lost == 0;
         let details = json!({ "moved_at_the_hub": sessions_moved, "sent": sent, "lost": lost });
-        Ok(standalone_case(name, duration_s, bar, pass, details))
+        Ok(case_without_baseline(name, duration_s, bar, pass, details))
     }
 
-    fn load_first_path(&self, sessions: u32) -> Result<LoadedChain> {
+    fn load_first_path(&self, sessions: u32) -> Result<ChainWithGenerator> {
         let mut chain = RouterChain::build(self.sandbox)?;
         chain.start(Some(SvrOptions {
             bfd_ms: BFD_INTERVAL_MS,
@@ -190,7 +190,11 @@ impl BenchContext<'_> {
     ///
     /// Querying a router starts a process on the cores that do the moves. So the hub is queried only after the second
     /// link has carried a reply for each session, or has gone idle.
-    fn cut_and_wait(&self, chain: &RouterChain, sessions: u32) -> Result<MoveStats> {
+    fn cut_link_and_wait_for_moves(
+        &self,
+        chain: &RouterChain,
+        sessions: u32,
+    ) -> Result<SessionMoveStats> {
         let frames = || anyhow::Ok(chain.branch.rx_bytes_and_frames("net1")?.1);
         let moved_count = || chain.hub.metric("metadata", "moved");
         let (all, silent, before) = (f64::from(sessions), frames()?, moved_count()?);
@@ -218,7 +222,7 @@ impl BenchContext<'_> {
                 (sessions_moved, last) = (now, self.clock.now());
             }
         }
-        Ok(MoveStats {
+        Ok(SessionMoveStats {
             sessions_moved,
             duration_s: (last - cut).as_secs_f64(),
             modify_queue_depth: queued.unwrap_or_default(),
@@ -226,7 +230,7 @@ impl BenchContext<'_> {
     }
 }
 
-impl ProbePlacement {
+impl ProbeSessionPath {
     /// The probe session's description for the report, and the number of packets that it may lose.
     const fn loss_target(self) -> (&'static str, u32) {
         match self {
@@ -247,7 +251,7 @@ impl ProbePlacement {
 }
 
 /// The measurements of the sessions that moved off a failed path.
-struct MoveStats {
+struct SessionMoveStats {
     sessions_moved: f64,
     duration_s: f64,
     /// The branch's `modify-queue-depth` metric (sessions waiting to change their path) just after the first sessions

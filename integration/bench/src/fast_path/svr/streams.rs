@@ -32,7 +32,7 @@ pub(super) struct Download {
     bytes_sent: usize,
     bytes_received: usize,
     /// The time of each read that returned data.
-    pub(super) arrivals: Vec<Instant>,
+    pub(super) read_times: Vec<Instant>,
 }
 
 impl DownloadRunner {
@@ -55,7 +55,7 @@ impl DownloadRunner {
                 server,
                 bytes_sent: 0,
                 bytes_received: 0,
-                arrivals: Vec::new(),
+                read_times: Vec::new(),
             })
         };
         let all = client.run(|| (0..count).map(one).collect::<Result<_>>())??;
@@ -116,7 +116,7 @@ impl Download {
             self.bytes_received
         );
         self.bytes_received += length;
-        self.arrivals.push(now);
+        self.read_times.push(now);
         Ok(())
     }
 }

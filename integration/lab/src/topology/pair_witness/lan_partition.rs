@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, UdpSocket};
 
-use super::{LAN_GATEWAY, PairNetwork, SERVER, Side, net};
+use super::{LAN_GATEWAY, PairNetwork, SERVER, Side, ip_prefix};
 use crate::host::{Host, HostError, NetChange};
 use crate::link::PortConfig;
 
@@ -37,10 +37,13 @@ impl PairNetwork {
         self.switch
             .connect(&host, PortConfig::new(SPLIT_BRIDGE, "lan0"))?;
         let gateway = NetChange::Route {
-            to: net(SERVER, 24).trunc(),
+            to: ip_prefix(SERVER, 24).trunc(),
             via: LAN_GATEWAY.into(),
         };
-        host.apply(&[NetChange::Address("lan0", net(SPLIT_LAN_HOST, 24)), gateway])?;
+        host.apply(&[
+            NetChange::Address("lan0", ip_prefix(SPLIT_LAN_HOST, 24)),
+            gateway,
+        ])?;
         Ok(host)
     }
 }

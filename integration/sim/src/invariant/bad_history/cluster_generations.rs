@@ -8,7 +8,10 @@ use super::*;
 fn commit_of_a_superseded_generation_must_be_kept_as_a_candidate() {
     let (mine, others) = (set_config(0, "mine"), set_config(0, "another's"));
     let commit = new_request(1, NODE_A, 0, mine.clone());
-    let (lost, won) = (state_after(&[mine]), state_after(&[others]));
+    let (lost, won) = (
+        state_after_commands(&[mine]),
+        state_after_commands(&[others]),
+    );
     let answer = committed_outcome(1);
     let before = [
         applied_in_generation(0x201, NODE_A, &lost),
@@ -58,7 +61,7 @@ fn lost_commit_of_a_superseded_generation_is_detected_after_many_later_commits()
     let mine: Vec<_> = (0..65)
         .map(|base| set_config(base, &format!("mine {base}")))
         .collect();
-    let won = state_after(&[set_config(0, "another's")]);
+    let won = state_after_commands(&[set_config(0, "another's")]);
     let commit = new_request(1, NODE_A, 0, mine[0].clone());
     let answer = committed_outcome(1);
     let ended = FinalCluster {
@@ -69,7 +72,10 @@ fn lost_commit_of_a_superseded_generation_is_detected_after_many_later_commits()
         expected_sessions: Vec::new(),
     };
     for commits in [1, 64, 65] {
-        let (first, last) = (state_after(&mine[..1]), state_after(&mine[..commits]));
+        let (first, last) = (
+            state_after_commands(&mine[..1]),
+            state_after_commands(&mine[..commits]),
+        );
         let history = [
             applied_in_generation(0x201, NODE_A, &first),
             applied_in_generation(0x202, NODE_B, &won),
@@ -130,8 +136,8 @@ fn unrecorded_forced_quorum_is_a_violation() {
         at_unix_ms: 1,
         revision: Revision(0),
     };
-    let lost = state_after(&[ControlCommand::RecordForcedQuorum(forced_quorum(NODE_B))]);
-    let won = state_after(&[ControlCommand::RecordForcedQuorum(forced_quorum(NODE_A))]);
+    let lost = state_after_commands(&[ControlCommand::RecordForcedQuorum(forced_quorum(NODE_B))]);
+    let won = state_after_commands(&[ControlCommand::RecordForcedQuorum(forced_quorum(NODE_A))]);
     let mut knows = won.clone();
     knows.apply(&ControlCommand::RecordSupersededForcedQuorum(
         forced_quorum(NODE_B),

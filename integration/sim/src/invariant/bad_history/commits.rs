@@ -7,7 +7,7 @@ fn lost_acknowledged_commit_is_a_violation() {
     let commit = new_request(1, NODE_A, 0, set_config(0, "mine"));
     let answer = committed_outcome(1);
     let ack = reply_event(&commit, &answer, 5);
-    let other = state_after(&[set_config(0, "another's")]);
+    let other = state_after_commands(&[set_config(0, "another's")]);
     let replaced = applied_event(NODE_B, 3, &AppliedContent::RaftInternal, &other);
     assert!(check_invariant("no_lost_commit", &[ack, replaced]).is_err());
     let nothing = FinalCluster {
@@ -20,7 +20,7 @@ fn lost_acknowledged_commit_is_a_violation() {
 #[test]
 fn refused_commit_that_is_applied_is_a_violation() {
     let commit = new_request(1, NODE_A, 0, set_config(0, "mine"));
-    let runs = state_after(&[set_config(0, "mine")]);
+    let runs = state_after_commands(&[set_config(0, "mine")]);
     let ran = applied_event(NODE_B, 3, &AppliedContent::RaftInternal, &runs);
     for answer in [RequestOutcome::NotProposed, stale_outcome(7)] {
         let denied = reply_event(&commit, &answer, 5);
@@ -88,7 +88,7 @@ fn different_entries_at_one_log_index_are_a_violation() {
     let [one, other] = [(NODE_A, 0), (NODE_B, 1)]
         .map(|(node, entry)| applied_event(node, 4, &entries[entry], &nothing));
     assert!(check_invariant("log_matching", &[one, other]).is_err());
-    let changed = state_after(&[set_config(0, "a")]);
+    let changed = state_after_commands(&[set_config(0, "a")]);
     let same_entry = applied_event(NODE_B, 4, &entries[0], &changed);
     assert!(check_invariant("log_matching", &[one, same_entry]).is_err());
 }

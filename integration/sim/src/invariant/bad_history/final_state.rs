@@ -13,7 +13,7 @@ fn payload_sent_to_or_stored_by_the_witness_is_a_violation() {
     };
     assert!(check_invariant("blind_witness", &[carried(MemberKind::Node)]).is_ok());
     assert!(check_invariant("blind_witness", &[carried(MemberKind::Witness)]).is_err());
-    let holds = state_after(&[set_config(0, "a")]);
+    let holds = state_after_commands(&[set_config(0, "a")]);
     let entry = AppliedContent::RaftInternal;
     assert!(
         check_invariant(
@@ -27,8 +27,8 @@ fn payload_sent_to_or_stored_by_the_witness_is_a_violation() {
 #[test]
 fn differing_final_states_or_missing_leader_are_a_violation() {
     let (one, other) = (
-        state_after(&[set_config(0, "a")]),
-        state_after(&[set_config(0, "b")]),
+        state_after_commands(&[set_config(0, "a")]),
+        state_after_commands(&[set_config(0, "b")]),
     );
     let members = |b: FinalMember| FinalCluster {
         members: vec![final_member(NODE_A, &one), b],
@@ -88,7 +88,7 @@ fn missing_or_outdated_session_of_a_running_node_is_a_violation() {
         };
         check_invariant("no_lost_session", &[Observation::Ended(&all)])
     };
-    let open_session = batch_with_change(test_session(2, false).change());
+    let open_session = batch_with_change(test_session(2, false).to_session_change());
     let nothing = || final_member(NODE_B, &ControlState::default());
     assert_eq!(
         with(final_state_after(&open_session), test_session(2, false)),
@@ -102,7 +102,8 @@ fn missing_or_outdated_session_of_a_running_node_is_a_violation() {
 
 #[test]
 fn session_rollback_within_one_incarnation_is_a_violation() {
-    let command = |version, ended| batch_with_change(test_session(version, ended).change());
+    let command =
+        |version, ended| batch_with_change(test_session(version, ended).to_session_change());
     let ends = |applied: &StateCommand, incarnation, last: FinalMember| {
         let content = AppliedContent::Command(applied.encode().unwrap());
         let applied = Observation::Applied {

@@ -16,8 +16,8 @@ fn shared_port_block_or_doubly_applied_claim_is_a_violation() {
     assert!(check_invariant("no_port_twice", &both).is_err());
 
     let (once, twice) = (
-        state_after(&[claim_port_block(NODE_A, 0)]),
-        state_after(&[claim_port_block(NODE_A, 0), claim_port_block(NODE_A, 1)]),
+        state_after_commands(&[claim_port_block(NODE_A, 0)]),
+        state_after_commands(&[claim_port_block(NODE_A, 0), claim_port_block(NODE_A, 1)]),
     );
     let again = AppliedContent::Command(claim_port_block(NODE_A, 0).encode().unwrap());
     let history = [
@@ -61,7 +61,7 @@ fn port_block_may_change_owner_only_after_its_node_is_removed() {
     let release = ControlCommand::ReleasePortBlocks { node: NODE_A };
     let removed = [&before[..], &[dismiss, remove, release, all(NODE_B)]].concat();
     let stolen = [member(NODE_A), member(NODE_B), all(NODE_B)];
-    let [before, removed, stolen] = [&before[..], &removed, &stolen].map(state_after);
+    let [before, removed, stolen] = [&before[..], &removed, &stolen].map(state_after_commands);
     let entry = AppliedContent::RaftInternal;
     let seen = [
         applied_event(NODE_B, 1, &entry, &before),
@@ -84,7 +84,10 @@ fn state_generation_without_exactly_one_bootstrap_node_is_a_violation() {
         bootstrap_node,
         incarnation: Incarnation(1),
     };
-    let (one, other) = (state_after(&[form(NODE_A)]), state_after(&[form(NODE_B)]));
+    let (one, other) = (
+        state_after_commands(&[form(NODE_A)]),
+        state_after_commands(&[form(NODE_B)]),
+    );
     let entry = AppliedContent::RaftInternal;
     let history = [
         applied_event(NODE_A, 1, &entry, &one),
@@ -114,8 +117,8 @@ fn take_role_command(node: NodeId, epoch: Epoch) -> ControlCommand {
 fn epoch_with_two_owners_is_a_violation_across_cluster_generations() {
     let epoch = Epoch::NONE.next_for(NODE_A);
     let (mine, stolen) = (
-        state_after(&[take_role_command(NODE_A, epoch)]),
-        state_after(&[take_role_command(NODE_B, epoch)]),
+        state_after_commands(&[take_role_command(NODE_A, epoch)]),
+        state_after_commands(&[take_role_command(NODE_B, epoch)]),
     );
     assert!(
         check_invariant(
@@ -143,8 +146,8 @@ fn role_reverting_to_an_older_epoch_is_a_violation() {
     let command =
         |node, epoch| AppliedContent::Command(take_role_command(node, epoch).encode().unwrap());
     let (old, new) = (
-        state_after(&[take_role_command(NODE_A, first)]),
-        state_after(&[take_role_command(NODE_B, second)]),
+        state_after_commands(&[take_role_command(NODE_A, first)]),
+        state_after_commands(&[take_role_command(NODE_B, second)]),
     );
     let (low, high) = (command(NODE_A, first), command(NODE_B, second));
     let rises = [
@@ -190,7 +193,7 @@ fn role_reply_inconsistent_with_the_final_state_is_a_violation() {
     let first = Epoch::NONE.next_for(NODE_A);
     let second = first.next_for(NODE_B);
     let third = second.next_for(NODE_A);
-    let current = state_after(&[take_role_command(NODE_B, second)]);
+    let current = state_after_commands(&[take_role_command(NODE_B, second)]);
     let recorded = applied_event(NODE_B, 1, &AppliedContent::Snapshot, &current);
     let all = FinalCluster {
         members: vec![final_member(NODE_B, &current)],

@@ -60,7 +60,7 @@ pub(super) fn diagnostic_rest_calls_enforce_roles_and_support_bundle_has_no_secr
     .map(|it| format!("access-management {it}"));
     let pair = api::start_api_pair(sandbox, TANDEM_BINARY, &access)?;
     let commit = |line: &str| {
-        pair.configure(Side::A, &[line])
+        pair.commit_settings(Side::A, &[line])
             .and_then(|()| pair.wait_for_same_config())
     };
     commit(&format!("security s key 1 secret {CANARY_SECRET}"))?;

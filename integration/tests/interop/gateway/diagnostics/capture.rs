@@ -160,7 +160,7 @@ pub(super) fn capture_records_drop_reasons_and_stops_at_its_limits(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    pair.configure(active, &DENY_SETTINGS)?;
+    pair.commit_settings(active, &DENY_SETTINGS)?;
     pair.wait_for_same_config()?;
     let client = bind_udp(&pair.network.client, CLIENT.into())?;
     let send = |host: u8| client.send_to(&[0; 500], (IpAddr::from([203, 0, 113, host]), 9));

@@ -58,8 +58,8 @@ pub(super) fn ping_and_traceroute_work_on_both_nodes_and_without_a_quorum(
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let standby = active.other();
     add_second_hop(&pair)?;
-    pair.configure(active, &DENY_SETTINGS)?;
-    pair.configure(active, &["router pair routing default-instance static-route 198.51.100.0/24 1 next-hop 203.0.113.10"])?;
+    pair.commit_settings(active, &DENY_SETTINGS)?;
+    pair.commit_settings(active, &["router pair routing default-instance static-route 198.51.100.0/24 1 next-hop 203.0.113.10"])?;
     pair.wait_for_same_config()?;
     check_ping_and_traceroute(&pair, active)?;
     let ping = "ping 203.0.113.10 -c 1 --timeout 10";

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 
 use integration::sockets::seeded_bytes;
 use types::digest::splitmix64;
-use wire::checksum::{Sum, transport};
+use wire::checksum::{Sum, transport_checksum};
 
 /// The number of clients, and of servers, per address family. One more address sends unsolicited packets.
 pub(super) const HOSTS_PER_SIDE: u8 = 4;
@@ -100,7 +100,7 @@ impl Packet {
     fn checksum(&self) -> u16 {
         match self.protocol {
             1 => Sum::new().add_bytes(&self.ip_payload).checksum(),
-            TCP | UDP | 58 => transport(
+            TCP | UDP | 58 => transport_checksum(
                 self.src,
                 self.dst,
                 types::Protocol(self.protocol),

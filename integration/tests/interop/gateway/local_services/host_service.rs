@@ -81,7 +81,7 @@ pub(super) fn ssh_and_https_on_the_virtual_address_follow_the_active_node(
 ) -> Result<()> {
     let (mut pair, active) = start_pair_with_hooks(sandbox, "", "")?;
     let _daemons = start_sshds(&pair)?;
-    pair.configure(
+    pair.commit_settings(
         active,
         &[
             "router pair system api port 8443",

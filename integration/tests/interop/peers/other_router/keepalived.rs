@@ -10,7 +10,8 @@ use lab::process::Process;
 use lab::topology::pair_witness::{LAN_GATEWAY, LAN_GATEWAY_V6};
 
 use super::{
-    OTHER_ROUTER_HOST, ThirdPartyRouter, VIRTUAL_LINK_LOCAL, create_router_host, lan_addresses,
+    OTHER_ROUTER_HOST_NUMBER, ThirdPartyRouter, VIRTUAL_LINK_LOCAL, create_router_host,
+    lan_addresses,
 };
 
 /// A keepalived process on its own host.
@@ -114,7 +115,8 @@ fn keepalived_config(mode: VrrpMode, priority: u8) -> String {
         VrrpMode::VersionTwo => (2, instance("lan4", "1", &v4, "")),
         VrrpMode::Multicast => (3, both("", "")),
         VrrpMode::Unicast => {
-            let [[a4, a6], [b4, b6], [own4, own6]] = [2, 3, OTHER_ROUTER_HOST].map(lan_addresses);
+            let [[a4, a6], [b4, b6], [own4, own6]] =
+                [2, 3, OTHER_ROUTER_HOST_NUMBER].map(lan_addresses);
             let peers = |own, a, b| {
                 format!("unicast_ttl 255\nunicast_src_ip {own}\nunicast_peer {{\n{a}\n{b}\n}}")
             };

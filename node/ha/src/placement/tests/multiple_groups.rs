@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn group_cut_off_from_the_first_group_tries_to_move_to_its_node_every_ten_seconds() {
     let stray = PlacementFacts {
-        affinity: GroupAffinity::Split,
+        affinity: FirstGroupConnectivity::Split,
         peer: None,
         peer_readiness: PeerReadiness::Unavailable,
         ..default_facts()
@@ -22,7 +22,7 @@ fn group_cut_off_from_the_first_group_tries_to_move_to_its_node_every_ten_second
         ]
     );
     let useless = PlacementFacts {
-        affinity: GroupAffinity::SplitPeerIsolated,
+        affinity: FirstGroupConnectivity::SplitPeerIsolated,
         ..stray
     };
     let outlook = evaluate_at(

@@ -117,7 +117,7 @@ fn link_recovering_only_on_the_peer_causes_a_switchover_after_100_ms() {
     let both = PlacementFacts {
         local: with_link_down(100),
         peer: Some(with_link_down(100)),
-        detection_skew: Duration::from_secs(1),
+        peer_detection_delay: Duration::from_secs(1),
         ..default_facts()
     };
     let mut placement = Placement::default();

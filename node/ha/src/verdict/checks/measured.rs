@@ -7,7 +7,7 @@ pub(super) fn check_services(nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure
     let mut shared = Vec::new();
     for node in nodes {
         for fault in node.service_faults() {
-            let found = if fault.impact.is_local() {
+            let found = if fault.impact.is_node_specific() {
                 format!("node {}: {}", node.name, fault.message)
             } else if shared.contains(&(&fault.kind, &fault.subject)) {
                 continue;
@@ -24,7 +24,7 @@ pub(super) fn check_services(nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure
                 },
                 found,
                 next_step: fault.next_step.clone(),
-                allows_switchover: !fault.impact.is_local() || node.active.is_some(),
+                allows_switchover: !fault.impact.is_node_specific() || node.active.is_some(),
                 alarm: Some(fault.kind.clone()),
             });
         }

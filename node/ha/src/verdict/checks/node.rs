@@ -70,7 +70,7 @@ pub(super) fn check_node(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     check_configuration(node, failed);
     check_routing(node, failed);
     check_replication(node, failed);
-    check_drift(node, failed);
+    check_session_drift(node, failed);
     check_storage(node, failed);
 }
 
@@ -80,7 +80,7 @@ fn check_routing(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     for fault in &node.routing {
         let (found, next_step) = (fault.to_string(), fault.next_step());
         failed.push(if is_broken || matches!(fault, RoutingFault::Neighbor(_)) {
-            node.degraded_here(Check::Routing, &found, next_step)
+            node.degraded_on_this_node(Check::Routing, &found, next_step)
         } else {
             node.degraded(Check::Routing, &found, next_step)
         });
@@ -96,7 +96,7 @@ fn check_configuration(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     for found in &node.out_of_service {
         let found = format!("interface {found}");
         let advice = "fix the device; the interface then enters service automatically";
-        failed.push(node.degraded_here(Check::Devices, &found, advice));
+        failed.push(node.degraded_on_this_node(Check::Devices, &found, advice));
     }
     if let Some(outdated) = node.needs_restart {
         let (found, next_step) = match outdated {
@@ -113,7 +113,7 @@ fn check_configuration(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
                 "restart that node, the standby first",
             ),
         };
-        let lacks = node.degraded_here(Check::Configuration, found, next_step);
+        let lacks = node.degraded_on_this_node(Check::Configuration, found, next_step);
         failed.push(CheckFailure {
             allows_switchover: match outdated {
                 RestartReason::Settings => true,
@@ -127,7 +127,7 @@ fn check_configuration(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
         let (committed, running) = (node.revision, node.running);
         let found = format!("configuration {committed} is committed, {running} is running");
         let advice = "check that node's log for why the data plane rejected it, and commit a corrected configuration";
-        failed.push(node.degraded_here(Check::Configuration, &found, advice));
+        failed.push(node.degraded_on_this_node(Check::Configuration, &found, advice));
     }
 }
 
@@ -281,7 +281,7 @@ fn check_replication(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     }
 }
 
-fn check_drift(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
+fn check_session_drift(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     if node.shards_different > 0 {
         let shards = node.shards_different;
         let found = format!("{shards} shards differ from the committed session table");
@@ -301,7 +301,7 @@ impl NodeFacts {
 
     /// Builds a `Degraded` check failure of this node. It allows a switchover if this node is active, because its peer
     /// may not have the fault.
-    fn degraded_here(&self, check: Check, found: &str, next_step: &str) -> CheckFailure {
+    fn degraded_on_this_node(&self, check: Check, found: &str, next_step: &str) -> CheckFailure {
         CheckFailure {
             allows_switchover: self.active.is_some(),
             ..self.degraded(check, found, next_step)

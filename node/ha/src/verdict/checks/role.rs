@@ -35,7 +35,7 @@ pub(super) fn check_roles(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
             "one node steps down as soon as they reach each other: check connectivity between them on the \
              shared interfaces",
         )),
-        (None, None) if peer.map_or(!facts.sees_other_router, |peer| peer.has_heartbeats) => failed.push(CheckFailure::unprotected(
+        (None, None) if peer.map_or(!facts.sees_other_vrrp_router, |peer| peer.has_heartbeats) => failed.push(CheckFailure::unprotected(
             Check::Roles,
             "no node is active",
             "check 'tandem show vrrp': a node cannot become active while all its shared interfaces are down \

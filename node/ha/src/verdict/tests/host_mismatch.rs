@@ -5,15 +5,17 @@ use super::*;
 #[test]
 fn kernel_address_unusable_device_or_pending_restart_degrades_the_verdict() {
     assert_eq!(
-        verdict_after(|facts| peer_report_mut(facts).kernel_addresses = sample_findings()),
+        verdict_after_change(|facts| peer_report_mut(facts).kernel_addresses = sample_findings()),
         (Verdict::Degraded, vec![Check::Addresses])
     );
     assert_eq!(
-        verdict_after(|facts| peer_report_mut(facts).out_of_service = sample_findings()),
+        verdict_after_change(|facts| peer_report_mut(facts).out_of_service = sample_findings()),
         (Verdict::Degraded, vec![Check::Devices])
     );
     assert_eq!(
-        verdict_after(|facts| peer_report_mut(facts).needs_restart = Some(RestartReason::Settings)),
+        verdict_after_change(
+            |facts| peer_report_mut(facts).needs_restart = Some(RestartReason::Settings)
+        ),
         (Verdict::Degraded, vec![Check::Configuration])
     );
 }

@@ -4,8 +4,8 @@ use recovery::{MAX_TOP_SESSIONS, Row, RowEventTypes};
 use serde_json::{Value, json};
 
 use super::{
-    SnapshotSource, array_field, conflated_events, new_row, select_fields, string_field,
-    unconflated_events, with_field,
+    SnapshotSource, array_field, conflated_event_types, new_row, select_fields, string_field,
+    unconflated_event_types, with_field,
 };
 
 /// Maximum number of routes listed on the `routes` channel. With more, only the count is sent.
@@ -17,11 +17,11 @@ impl SnapshotSource<'_> {
         let state = "name device admin oper redundancy mac addresses";
         let rates = "name rx_packets rx_bytes tx_packets tx_bytes drops";
         let views = [
-            (unconflated_events("interface.updated"), state),
-            (conflated_events("interface.rates"), rates),
+            (unconflated_event_types("interface.updated"), state),
+            (conflated_event_types("interface.rates"), rates),
         ];
         let list = ("ShowInterfaces", "interfaces");
-        self.rows_per_view(list, &["name"], views).await
+        self.two_rows_per_item(list, &["name"], views).await
     }
 
     pub(super) async fn vrrp_rows(&self) -> Vec<Row> {
@@ -30,11 +30,11 @@ impl SnapshotSource<'_> {
         let timers =
             "interface vrid family interval_ms down_interval_us adverts_sent adverts_received";
         let views = [
-            (unconflated_events("vrrp.updated"), state),
-            (conflated_events("vrrp.timers"), timers),
+            (unconflated_event_types("vrrp.updated"), state),
+            (conflated_event_types("vrrp.timers"), timers),
         ];
         let (list, keys) = (("ShowVrrp", "virtual_routers"), ["interface", "family"]);
-        self.rows_per_view(list, &keys, views).await
+        self.two_rows_per_item(list, &keys, views).await
     }
 
     pub(super) async fn route_rows(&self) -> Option<Vec<Row>> {
@@ -49,7 +49,7 @@ impl SnapshotSource<'_> {
             let (total, routes) = self.list_routes(call).await?;
             let data =
                 json!({ "table": table, "total": total, "is_listed": total <= MAX_LISTED_ROUTES });
-            let summary = conflated_events("routes.summary");
+            let summary = conflated_event_types("routes.summary");
             rows.push(new_row(table.to_owned(), summary, data));
             for route in routes {
                 let [prefix, origin, via] =
@@ -77,7 +77,7 @@ impl SnapshotSource<'_> {
         }
         rows.push(Row {
             key: "summary".to_owned(),
-            event_types: conflated_events("sessions.summary"),
+            event_types: conflated_event_types("sessions.summary"),
             data: json!({ "total": total, "is_listed": is_listed }),
         });
         Some(rows)
@@ -99,7 +99,7 @@ impl SnapshotSource<'_> {
             let data = with_field(data, "node", node.as_str());
             Row {
                 key: format!("top/{rank:02}"),
-                event_types: conflated_events("sessions.top"),
+                event_types: conflated_event_types("sessions.top"),
                 data: with_field(data, "bits_per_second", rate(it)),
             }
         };
@@ -108,7 +108,7 @@ impl SnapshotSource<'_> {
 
     /// Calls the gRPC method `call` on both nodes and builds two rows, one for each of `views`, for every item in the
     /// replies' list `name`.
-    async fn rows_per_view(
+    async fn two_rows_per_item(
         &self,
         (call, name): (&str, &str),
         keys: &[&str],

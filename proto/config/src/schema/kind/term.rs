@@ -6,7 +6,7 @@ use types::{Name, Protocol};
 
 use super::{InvalidValue, check_name, check_prefix, require};
 use crate::text;
-use crate::valid::{Addresses, IcmpType, IpProtocol, PortRange, Ports, Term};
+use crate::valid::{Addresses, IcmpType, IpProtocol, Negatable, PortRange, Ports};
 
 /// The kind of value in a firewall condition or set.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -91,7 +91,7 @@ impl TermKind {
     }
 }
 
-impl<T: ParseCondition> ParseCondition for Term<T> {
+impl<T: ParseCondition> ParseCondition for Negatable<T> {
     fn parse(text: &str) -> Result<Self, InvalidValue> {
         let rest = text.strip_prefix('!');
         Ok(Self {

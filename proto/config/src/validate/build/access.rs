@@ -11,8 +11,8 @@ use crate::schema::authority::NAME;
 use crate::valid::{Access, ApiKey, PasswordPolicy, Role, Secret, User};
 
 pub(super) fn build_access(authority: &Block) -> Result<Access, Problem> {
-    let block = authority.within(&ACCESS);
-    let policy = authority.within(&PASSWORD_POLICY);
+    let block = authority.child_or_self(&ACCESS);
+    let policy = authority.child_or_self(&PASSWORD_POLICY);
     let user = |user: &Block| {
         let is_had = |role: &&Block| user.blocks(&USER_ROLE).any(|had| had.key() == role.key());
         Ok(User {

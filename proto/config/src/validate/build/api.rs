@@ -5,26 +5,26 @@ use crate::problem::Problem;
 use crate::schema::api::{
     ALLOWED_ORIGIN, API, CONNECTIONS_PER_KEY, GRAPH, GRAPH_METRIC, GRAPH_NODE, GRAPH_SERIES,
     HTTPS_PORT, MAX_CONNECTIONS, ORIGIN, PEER_ACK_TIMEOUT, PING_INTERVAL, PONG_TIMEOUT, PREFIX,
-    PROMETHEUS, QUEUE_HARD_LIMIT, QUEUE_SOFT_LIMIT, RECOVERIES_PER_ADDRESS, RECOVERY_CLAIM_WAIT,
-    RECOVERY_MESSAGES, RECOVERY_REPLICATION, RECOVERY_SIZE, RECOVERY_TTL, REPORT,
-    REQUESTS_PER_SECOND, TRUSTED_PREFIX, WEBSOCKET_RECOVERY,
+    PROMETHEUS, QUEUE_HARD_LIMIT, QUEUE_SOFT_LIMIT, RECOVERIES_PER_ADDRESS,
+    RECOVERY_HANDOVER_TIMEOUT, RECOVERY_MESSAGES, RECOVERY_REPLICATION, RECOVERY_SIZE,
+    RECOVERY_TTL, REPORT, REQUESTS_PER_SECOND, TRUSTED_PREFIX, WEBSOCKET_RECOVERY,
 };
 use crate::schema::authority::NAME;
 use crate::schema::metrics::SYSTEM;
 use crate::valid::{Api, Graph, Report};
 
 pub(super) fn build_api(router: &Block) -> Result<Api, Problem> {
-    let block = router.within(&SYSTEM).within(&API);
+    let block = router.child_or_self(&SYSTEM).child_or_self(&API);
     Ok(Api {
         port: block.get(&HTTPS_PORT)?,
         requests_per_second: block.get(&REQUESTS_PER_SECOND)?,
         max_connections: block.get(&MAX_CONNECTIONS)?,
         max_connections_per_key: block.get(&CONNECTIONS_PER_KEY)?,
         is_recovery_enabled: block.get(&WEBSOCKET_RECOVERY)?,
-        recovery_messages: block.get(&RECOVERY_MESSAGES)?,
-        recovery_kib: block.get(&RECOVERY_SIZE)?,
+        max_replay_messages: block.get(&RECOVERY_MESSAGES)?,
+        max_replay_kib: block.get(&RECOVERY_SIZE)?,
         replication: block.get(&RECOVERY_REPLICATION)?,
-        claim_wait: block.get_millis(&RECOVERY_CLAIM_WAIT)?,
+        handover_timeout: block.get_millis(&RECOVERY_HANDOVER_TIMEOUT)?,
         recoveries_per_address: block.get(&RECOVERIES_PER_ADDRESS)?,
         ping_interval: block.get_seconds(&PING_INTERVAL)?,
         pong_timeout: block.get_seconds(&PONG_TIMEOUT)?,

@@ -43,7 +43,7 @@ pub(super) fn build_authority(block: &Block) -> Result<Authority, Problem> {
         service_policies: policies,
         security_policies: block.map_blocks(&SECURITY, peer::build_security)?,
         session_recovery: peer::build_session_recovery(block)?,
-        shelves: monitoring::build_alarm_shelves(block)?,
+        alarm_shelves: monitoring::build_alarm_shelves(block)?,
         reports: super::api::build_reports(block)?,
         session_records: super::session_records::session_records(block)?,
         access: access::build_access(block)?,
@@ -75,7 +75,7 @@ fn build_service_policy(block: &Block) -> Result<ServicePolicy, Problem> {
     Ok(ServicePolicy {
         name: block.get(&NAME)?,
         transport_state_enforcement: block.get(&TRANSPORT_STATE_ENFORCEMENT)?,
-        paths: peer::path_policy(block)?,
+        path_policy: peer::path_policy(block)?,
     })
 }
 
@@ -86,7 +86,7 @@ fn build_service(block: &Block, policies: &[ServicePolicy]) -> Result<Service, P
             .iter()
             .find(|policy| policy.name == *name)
             .map(|policy| policy.transport_state_enforcement),
-        None => default_enforcement(),
+        None => default_transport_state_enforcement(),
     };
     Ok(Service {
         name: block.get(&NAME)?,
@@ -113,7 +113,7 @@ pub(super) fn build_access_policy(block: &Block) -> Result<AccessPolicy, Problem
 }
 
 /// The schema default of `transport-state-enforcement`.
-fn default_enforcement() -> Option<TransportStateEnforcement> {
+fn default_transport_state_enforcement() -> Option<TransportStateEnforcement> {
     Value::read(TRANSPORT_STATE_ENFORCEMENT.default_value()?)
 }
 

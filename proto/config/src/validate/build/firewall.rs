@@ -5,7 +5,7 @@ use crate::problem::Problem;
 use crate::schema::DESCRIPTION;
 use crate::schema::authority::NAME;
 use crate::schema::firewall::{
-    ADDRESS_SET, ASSERTION, ASSERTION_REACHES, DESTINATION, DESTINATION_PORT, EGRESS_INTERFACE,
+    ADDRESS_SET, ASSERTION, ASSERTION_EXPECTATION, DESTINATION, DESTINATION_PORT, EGRESS_INTERFACE,
     FIREWALL, HOST_NAME, ICMP_TYPE, INGRESS_INTERFACE, PORT_SET, PROTOCOL, RATE_LIMIT,
     RATE_LIMIT_PER, REFRESH_INTERVAL, RULE, RULE_ACTION, RULE_ENABLED, RULE_LOG, RULE_NUMBER,
     SET_ADDRESS, SET_PORT, SET_URL, SOURCE, SOURCE_PORT, TENANT,
@@ -13,7 +13,7 @@ use crate::schema::firewall::{
 use crate::valid::{AddressSet, Assertion, Firewall, FirewallRule, FlowConditions, PortSet};
 
 pub(super) fn build_firewall(authority: &Block) -> Result<Firewall, Problem> {
-    let firewall = authority.within(&FIREWALL);
+    let firewall = authority.child_or_self(&FIREWALL);
     let mut rules = Vec::new();
     for block in firewall.blocks(&RULE) {
         if block.get(&RULE_ENABLED)? {
@@ -28,7 +28,7 @@ pub(super) fn build_firewall(authority: &Block) -> Result<Firewall, Problem> {
                 name: block.get(&NAME)?,
                 description: block.find(&DESCRIPTION)?,
                 conditions: build_flow_conditions(block)?,
-                expectation: block.get(&ASSERTION_REACHES)?,
+                expectation: block.get(&ASSERTION_EXPECTATION)?,
             })
         })?,
         address_sets: authority.map_blocks(&ADDRESS_SET, build_address_set)?,

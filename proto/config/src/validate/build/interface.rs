@@ -20,7 +20,7 @@ pub(super) fn build_device(device: &view::Device<'_>) -> Result<DeviceInterface,
     let block = device.block;
     let peers = device.vrrp.iter().flat_map(|it| it.blocks(&UNICAST_PEER));
     let mut interface_name = block.get(&INTERFACE_NAME)?;
-    let host = device.interfaces.first().filter(|it| it.is_host);
+    let host = device.interfaces.first().filter(|it| it.is_host_type);
     let host_device = host.and_then(|it| it.giid).map(|giid| {
         let veth = format!("{}{giid}", DeviceInterface::HOST_PREFIX);
         core::mem::replace(&mut interface_name, veth)

@@ -20,11 +20,16 @@ pub(super) fn membership_interfaces(
         (&IGMP, &IGMP_INTERFACE, &IGMP_VERSION, false),
         (&MLD, &MLD_INTERFACE, &MLD_VERSION, true),
     ] {
-        for entry in router.block.within(&ROUTING).within(protocol).blocks(list) {
+        for entry in router
+            .block
+            .child_or_self(&ROUTING)
+            .child_or_self(protocol)
+            .blocks(list)
+        {
             all.push(MembershipInterface {
                 giid: interface_global_id(router, entry)?,
                 is_ipv6,
-                is_legacy: entry.get::<u8>(version)? == if is_ipv6 { 1 } else { 2 },
+                uses_igmpv2_or_mldv1: entry.get::<u8>(version)? == if is_ipv6 { 1 } else { 2 },
                 is_upstream: entry.get(&schema::UPSTREAM)?,
                 query_interval: entry.get_seconds(&schema::QUERY_INTERVAL)?,
             });

@@ -26,7 +26,7 @@ pub(super) fn build_nat_mappings(interface: &Block) -> Result<Vec<BidirectionalN
         Ok(BidirectionalNat {
             local: block.get(&schema::LOCAL_IP)?,
             remote: block.get(&schema::REMOTE_IP)?,
-            egress: block.find(&schema::MAPPING_EGRESS)?,
+            egress: block.find(&schema::BIDIRECTIONAL_NAT_EGRESS)?,
         })
     })
 }

@@ -18,13 +18,14 @@ pub(super) fn build_security(block: &Block) -> Result<Security, Problem> {
     Ok(Security {
         name: block.get(&NAME)?,
         encrypt: block.get(&schema::ENCRYPT_METADATA)?,
-        is_time_based: block.get::<HmacMode>(&schema::HMAC_MODE)? == HmacMode::TimeBased,
+        has_timestamped_signatures: block.get::<HmacMode>(&schema::HMAC_MODE)?
+            == HmacMode::TimeBased,
         keys,
     })
 }
 
 pub(super) fn build_session_recovery(authority: &Block) -> Result<SessionRecovery, Problem> {
-    let block = authority.within(&schema::SESSION_RECOVERY);
+    let block = authority.child_or_self(&schema::SESSION_RECOVERY);
     let timeout = block.get_seconds(&schema::INACTIVITY_TIMEOUT)?;
     Ok(match block.get(&schema::RECOVERY_MODE)? {
         RecoveryMode::PacketBased => SessionRecovery::PacketBased,
@@ -41,7 +42,7 @@ pub(super) fn path_policy(policy: &Block) -> Result<PathPolicy, Problem> {
         best_effort: policy.get(&schema::BEST_EFFORT)?,
     };
     let vector = |block: &Block| {
-        let is_used = !block.get::<bool>(&schema::VECTOR_NEVER)?;
+        let is_used = !block.get::<bool>(&schema::VECTOR_EXCLUDED)?;
         let cost = block.get(&schema::VECTOR_PRIORITY)?;
         Ok((block.get(&schema::VECTOR_NAME)?, is_used.then_some(cost)))
     };
@@ -73,8 +74,8 @@ fn build_adjacency(
 ) -> Result<Adjacency, Problem> {
     let local = peer::local_waypoint(interface, path.remote)
         .ok_or_else(|| interface.block.missing_leaf_problem(&IP_ADDRESS))?;
-    let bfd = path.block.within(&schema::PATH_BFD);
-    let ports = path.remote_block.within(&schema::WAYPOINT_PORTS);
+    let bfd = path.block.child_or_self(&schema::PATH_BFD);
+    let ports = path.remote_block.child_or_self(&schema::WAYPOINT_PORTS);
     Ok(Adjacency {
         via: interface.to_node_interface()?,
         peer: path.peer.into(),
@@ -94,6 +95,6 @@ fn build_adjacency(
         },
         hold_down: bfd.get_seconds(&schema::HOLD_DOWN_TIME)?,
         link_test_interval: bfd.get_seconds(&schema::LINK_TEST_INTERVAL)?,
-        link_test_length: bfd.get(&schema::LINK_TEST_LENGTH)?,
+        probes_per_link_test: bfd.get(&schema::LINK_TEST_LENGTH)?,
     })
 }

@@ -20,7 +20,7 @@ use crate::schema::router::{
     BFD, BFD_ENABLED, DESIRED_TX_INTERVAL, DRILL_INTERVAL, GATEWAY_IP, HOLD_TIME, HOP_INTERFACE,
     HOP_NODE, INTER_NODE_BFD, MAINTENANCE_MODE, MEMBER, MEMBER_DEVICE, MEMBER_NODE, MULTIPLIER,
     NEXT_HOP, REDUNDANCY_GROUP, REQUIRED_MIN_RX_INTERVAL, REVERT, REVERT_POLICY, SERVICE_NAME,
-    SERVICE_ROUTE, TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_HTTP_PATH, TRACK_OTHER_ROUTER,
+    SERVICE_ROUTE, TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_HTTP_PATH, TRACK_IS_VRRP_PEER,
     TRACK_TCP_PORT, TRACK_WEIGHT, USE_LEARNED_ROUTES, WINDOW_HOURS, WINDOW_START,
 };
 use crate::schema::routing::{
@@ -28,8 +28,8 @@ use crate::schema::routing::{
     NEXT_HOP_TRACKED, RECURSIVE, ROUTING, STATIC_NEXT_HOP, STATIC_ROUTE,
 };
 use crate::valid::{
-    Bfd, Condition, Delivery, Member, NextHop, Node, RedundancyGroup, Revert, Router, ServiceRoute,
-    SessionProcessors, StaticRoute, StaticTarget, TrackedHost,
+    Bfd, ForwardingMethod, Member, NextHop, Node, RedundancyGroup, RevertSettings, Router,
+    ServiceRoute, SessionProcessors, StaticRoute, StaticTarget, TrackedCondition, TrackedHost,
 };
 use crate::validate::view;
 
@@ -45,7 +45,11 @@ pub(super) fn build_router<'a>(
             offered.insert(service.key());
         }
     }
-    let is_offered = |route: &&Block| route.texts(&SERVICE_NAME).any(|it| offered.contains(it));
+    let is_offered = |route: &&Block| {
+        route
+            .value_texts(&SERVICE_NAME)
+            .any(|it| offered.contains(it))
+    };
     let routes = block.blocks(&SERVICE_ROUTE).filter(is_offered);
     let static_routes = block
         .blocks(&ROUTING)
@@ -57,7 +61,7 @@ pub(super) fn build_router<'a>(
         maintenance_mode: block.get(&MAINTENANCE_MODE)?,
         session_limits: super::sessions::build_session_limits(block)?,
         dns_timeout: super::sessions::dns_timeout(block)?,
-        resolvers: block.within(&DNS).get_all(&DNS_SERVER)?,
+        resolvers: block.child_or_self(&DNS).get_all(&DNS_SERVER)?,
         redundancy_groups: block.map_blocks(&REDUNDANCY_GROUP, build_group)?,
         service_routes: build_all(routes, |route| service_route(view, route))?,
         nat_pools: super::nat::build_nat_pools(block)?,
@@ -85,26 +89,26 @@ fn build_group(block: &Block) -> Result<RedundancyGroup, Problem> {
             tcp_port: tracked.find(&TRACK_TCP_PORT)?,
             http_path: tracked.find(&TRACK_HTTP_PATH)?,
             weight: tracked.get(&TRACK_WEIGHT)?,
-            is_other_router: tracked.get(&TRACK_OTHER_ROUTER)?,
+            is_vrrp_peer: tracked.get(&TRACK_IS_VRRP_PEER)?,
             bfd: build_bfd(tracked.block(&BFD))?,
         })
     };
     Ok(RedundancyGroup {
         name: block.get(&NAME)?,
         members: block.map_blocks(&MEMBER, member)?,
-        tracked: block.map_blocks(&TRACK, tracked)?,
+        tracked_hosts: block.map_blocks(&TRACK, tracked)?,
         bfd: build_bfd(block.block(&INTER_NODE_BFD))?,
         conditions: tracked_conditions(block)?,
         revert: block.block(&REVERT).map(build_revert).transpose()?,
         drill_interval: block.find(&DRILL_INTERVAL)?,
-        forward_flooded: block.get(&crate::schema::router::FORWARD_FLOODED)?,
+        standby_flood_forwarding: block.get(&crate::schema::router::STANDBY_FORWARDS_FLOODED)?,
     })
 }
 
-fn tracked_conditions(group: &Block) -> Result<Vec<(Condition, u8)>, Problem> {
+fn tracked_conditions(group: &Block) -> Result<Vec<(TrackedCondition, u8)>, Problem> {
     let mut all = vec![
-        (Condition::Routing, group.get(&ROUTING_WEIGHT)?),
-        (Condition::Sessions, group.get(&SESSIONS_WEIGHT)?),
+        (TrackedCondition::Routing, group.get(&ROUTING_WEIGHT)?),
+        (TrackedCondition::Sessions, group.get(&SESSIONS_WEIGHT)?),
     ];
     all.retain(|(_, weight)| *weight > 0);
     for block in group.blocks(&TRACK_INTERFACE) {
@@ -112,17 +116,17 @@ fn tracked_conditions(group: &Block) -> Result<Vec<(Condition, u8)>, Problem> {
             node: block.get(&TRACKED_NODE)?,
             device_interface: block.get(&TRACKED_DEVICE)?,
         };
-        all.push((Condition::Interface(interface), block.get(&WEIGHT)?));
+        all.push((TrackedCondition::Interface(interface), block.get(&WEIGHT)?));
     }
     for block in group.blocks(&TRACK_PROCESS) {
-        let process = Condition::Process(block.get(&PROCESS_NAME)?);
+        let process = TrackedCondition::Process(block.get(&PROCESS_NAME)?);
         all.push((process, block.get(&WEIGHT)?));
     }
     Ok(all)
 }
 
-fn build_revert(block: &Block) -> Result<Revert, Problem> {
-    Ok(Revert {
+fn build_revert(block: &Block) -> Result<RevertSettings, Problem> {
+    Ok(RevertSettings {
         policy: block.get(&REVERT_POLICY)?,
         hold_time: block.get_seconds(&HOLD_TIME)?,
         window_start: block.get(&WINDOW_START)?,
@@ -162,11 +166,11 @@ fn service_route(router: &view::Router<'_>, block: &Block) -> Result<ServiceRout
     let delivery = if block.get(&USE_LEARNED_ROUTES)?
         || options.nat_target.is_some() && block.block(&NEXT_HOP).is_none()
     {
-        Delivery::LearnedRoutes
+        ForwardingMethod::LearnedRoutes
     } else if block.block(&ROUTE_PEER).is_some() {
-        Delivery::Peers(block.get_each(&ROUTE_PEER, &PEER_NAME)?)
+        ForwardingMethod::Peers(block.get_each(&ROUTE_PEER, &PEER_NAME)?)
     } else {
-        Delivery::NextHops(block.map_blocks(&NEXT_HOP, |hop| next_hop(router, hop))?)
+        ForwardingMethod::NextHops(block.map_blocks(&NEXT_HOP, |hop| next_hop(router, hop))?)
     };
     Ok(ServiceRoute {
         name: block.get(&NAME)?,
@@ -186,7 +190,7 @@ fn next_hop(router: &view::Router<'_>, hop: &Block) -> Result<NextHop, Problem> 
         via: interface.to_node_interface()?,
         gateway_v4: gateways.iter().find_map(as_ipv4),
         gateway_v6: gateways.iter().find_map(as_ipv6),
-        pool: hop.find(&crate::schema::nat::HOP_POOL)?,
+        pool: hop.find(&crate::schema::nat::NEXT_HOP_NAT_POOL)?,
     })
 }
 

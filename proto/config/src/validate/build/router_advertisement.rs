@@ -13,7 +13,7 @@ pub(super) fn build_ra_settings(interface: &Block) -> Result<Option<RouterAdvert
     if !interface.get::<bool>(&ROUTER_ADVERTISEMENT)? {
         return Ok(None);
     }
-    let options = interface.within(&RA_OPTIONS);
+    let options = interface.child_or_self(&RA_OPTIONS);
     let max_interval_s: u16 = options.get(&RA_MAX_INTERVAL)?;
     Ok(Some(RouterAdvertisement {
         max_interval_s,

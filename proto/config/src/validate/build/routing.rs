@@ -25,7 +25,7 @@ pub(super) fn build_protocols(router: &Router<'_>) -> Result<Option<Protocols>, 
     let Some(routing) = router.block.block(&ROUTING).filter(speaks) else {
         return Ok(None);
     };
-    let ha = router.block.within(&HA).within(&HA_ROUTING);
+    let ha = router.block.child_or_self(&HA).child_or_self(&HA_ROUTING);
     let bgp = routing
         .block(&bgp::BGP)
         .map(|block| build_bgp(routing, block));
@@ -41,8 +41,8 @@ pub(super) fn build_protocols(router: &Router<'_>) -> Result<Option<Protocols>, 
 }
 
 fn build_bgp(routing: &Block, block: &Block) -> Result<Bgp, Problem> {
-    let timers = block.within(&bgp::TIMERS);
-    let restart = block.within(&bgp::GRACEFUL_RESTART);
+    let timers = block.child_or_self(&bgp::TIMERS);
+    let restart = block.child_or_self(&bgp::GRACEFUL_RESTART);
     Ok(Bgp {
         local_as: block.get(&bgp::LOCAL_AS)?,
         maximum_paths: block.get(&bgp::MAXIMUM_PATHS)?,
@@ -53,7 +53,7 @@ fn build_bgp(routing: &Block, block: &Block) -> Result<Bgp, Problem> {
         stale_routes_time_s: restart.get(&bgp::STALE_ROUTES_TIME)?,
         networks: block.get_each(&bgp::NETWORK, &policy::PREFIX)?,
         redistribute: build_redistributions(routing, block)?,
-        standby: build_attributes(block.within(&bgp::STANDBY_ATTRIBUTES))?,
+        standby_attributes: build_attributes(block.child_or_self(&bgp::STANDBY_ATTRIBUTES))?,
         neighbors: block.map_blocks(&bgp::NEIGHBOR, |it| build_bgp_neighbor(routing, block, it))?,
     })
 }
@@ -74,8 +74,8 @@ fn build_bgp_neighbor(
     protocol: &Block,
     block: &Block,
 ) -> Result<BgpNeighbor, Problem> {
-    let timers = block.within(&bgp::NEIGHBOR_TIMERS);
-    let defaults = protocol.within(&bgp::TIMERS);
+    let timers = block.child_or_self(&bgp::NEIGHBOR_TIMERS);
+    let defaults = protocol.child_or_self(&bgp::TIMERS);
     let hold_time_s: u16 = timers
         .find(&bgp::NEIGHBOR_HOLD_TIME)?
         .unwrap_or(defaults.get(&bgp::HOLD_TIME)?);
@@ -84,9 +84,9 @@ fn build_bgp_neighbor(
         .or(defaults.find(&bgp::KEEPALIVE_INTERVAL)?);
     let is_internal =
         block.get::<u32>(&bgp::NEIGHBOR_AS)? == protocol.get::<u32>(&bgp::LOCAL_AS)?;
-    let transport = block.within(&bgp::TRANSPORT);
+    let transport = block.child_or_self(&bgp::TRANSPORT);
     let source: Option<String> = transport
-        .within(&bgp::LOCAL_ADDRESS)
+        .child_or_self(&bgp::LOCAL_ADDRESS)
         .find(&bgp::ROUTING_INTERFACE)?;
     let loopback = routing
         .blocks(&LOOPBACK)
@@ -132,9 +132,9 @@ fn build_statements(policy: &Block) -> Result<Vec<Statement>, Problem> {
             communities: block.get_all(&policy::MATCH_COMMUNITY)?,
             as_paths: block.get_all(&policy::MATCH_AS_PATH)?,
             added_communities: block
-                .within(&policy::SET_ATTRIBUTES)
+                .child_or_self(&policy::SET_ATTRIBUTES)
                 .get_all(&policy::ADD_COMMUNITY)?,
-            set_attributes: build_attributes(block.within(&policy::SET_ATTRIBUTES))?,
+            set_attributes: build_attributes(block.child_or_self(&policy::SET_ATTRIBUTES))?,
         })
     })?;
     statements.sort_by_key(|statement| statement.sequence);
@@ -175,8 +175,8 @@ fn ospf_authentication(interface: &Block) -> Result<OspfAuthentication, Problem>
 }
 
 fn build_ospf(router: &Router<'_>, block: &Block) -> Result<Ospf, Problem> {
-    let routing = router.block.within(&ROUTING);
-    let restart = block.within(&ospf::GRACEFUL_RESTART);
+    let routing = router.block.child_or_self(&ROUTING);
+    let restart = block.child_or_self(&ospf::GRACEFUL_RESTART);
     let mut interfaces = Vec::new();
     for area in block.blocks(&ospf::AREA) {
         for entry in area.blocks(&ospf::INTERFACE) {

@@ -24,7 +24,7 @@ pub(super) fn session_records(authority: &Block) -> Result<SessionRecords, Probl
         let format = RecordFormat::Syslog(code);
         build_collector(it, [&SYSLOG_PORT, &SYSLOG_PROTOCOL], format)
     });
-    let settings = authority.within(&SESSION_RECORDS);
+    let settings = authority.child_or_self(&SESSION_RECORDS);
     Ok(SessionRecords {
         include_starts: settings.get(&INCLUDE_STARTS)?,
         include_denials: settings.get(&INCLUDE_DENIALS)?,

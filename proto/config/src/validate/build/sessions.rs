@@ -11,7 +11,7 @@ use crate::schema::sessions::{
 };
 
 pub(super) fn build_session_limits(router: &Block) -> Result<SessionLimits, Problem> {
-    let block = router.within(&SESSIONS);
+    let block = router.child_or_self(&SESSIONS);
     Ok(SessionLimits {
         max_sessions: block.get::<u32>(&MAX_SESSIONS)? as usize,
         max_per_host: block.find::<u32>(&MAX_PER_HOST)?.map(|it| it as usize),
@@ -21,5 +21,5 @@ pub(super) fn build_session_limits(router: &Block) -> Result<SessionLimits, Prob
 }
 
 pub(super) fn dns_timeout(router: &Block) -> Result<Duration, Problem> {
-    router.within(&SESSIONS).get_millis(&DNS_TIMEOUT)
+    router.child_or_self(&SESSIONS).get_millis(&DNS_TIMEOUT)
 }

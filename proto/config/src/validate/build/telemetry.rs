@@ -10,7 +10,7 @@ use crate::valid::{Collector, Secret};
 use crate::value::Value;
 
 pub(super) fn build_otlp_collector(router: &Block) -> Result<Option<Collector>, Problem> {
-    let Some(block) = router.within(&SYSTEM).block(&schema::OPENTELEMETRY) else {
+    let Some(block) = router.child_or_self(&SYSTEM).block(&schema::OPENTELEMETRY) else {
         return Ok(None);
     };
     Ok(Some(Collector {

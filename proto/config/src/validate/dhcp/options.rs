@@ -22,7 +22,7 @@ pub(super) fn build_dhcp_options(block: &Block) -> Result<DhcpOptions, Problem> 
         ..DhcpOptions::default()
     };
     for (code, leaf) in ADDRESS_OPTIONS.iter().filter(|(_, leaf)| block.has(leaf)) {
-        options.servers.insert(*code, block.get_all(leaf)?);
+        options.address_lists.insert(*code, block.get_all(leaf)?);
     }
     for route in block.blocks(&CLIENT_ROUTE) {
         if let IpNet::V4(prefix) = route.get(&ROUTE_DESTINATION)? {
@@ -44,14 +44,14 @@ pub(super) fn check_dhcp_options(block: &Block, subnet: Ipv4Net, findings: &mut 
     check_on_link(block, &ROUTERS, subnet, findings);
     for route in block.blocks(&CLIENT_ROUTE) {
         check_on_link(route, &ROUTE_GATEWAY, subnet, findings);
-        if let Some(IpNet::V6(_)) = route.peek(&ROUTE_DESTINATION) {
+        if let Some(IpNet::V6(_)) = route.get_if_valid(&ROUTE_DESTINATION) {
             findings
                 .error(route.block_problem("DHCP carries only IPv4 routes", "type an IPv4 prefix"));
         }
     }
     for custom in block.blocks(&CUSTOM) {
         if let Some(1 | 3 | 6 | 15 | 26 | 42 | 50..=59 | 61 | 69 | 70 | 82 | 121) =
-            custom.peek::<u8>(&CUSTOM_OPTION_CODE)
+            custom.get_if_valid::<u8>(&CUSTOM_OPTION_CODE)
         {
             let reason = "the server sets this option itself";
             let next_step = "use the option's own setting, if it has one";
@@ -71,7 +71,7 @@ pub(super) fn check_server_count(block: &Block, leaf: &'static Leaf, findings: &
 
 pub(super) fn check_ipv4(block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
     let is_unusable = |ip: &IpAddr| ip.is_ipv6() || ip.is_unspecified();
-    if let Some(ip) = block.peek_all(leaf).into_iter().find(is_unusable) {
+    if let Some(ip) = block.get_all_if_valid(leaf).into_iter().find(is_unusable) {
         let reason = format!("{ip} is not the IPv4 address of a host");
         let next_step = "type one such as 192.0.2.53";
         findings.error(block.leaf_problem(leaf, reason, next_step));
@@ -85,7 +85,7 @@ pub(super) fn check_on_link(
     findings: &mut Findings,
 ) {
     let is_host = |ip: &IpAddr| matches!(ip, IpAddr::V4(ip) if subnet.network() < *ip && *ip < subnet.broadcast());
-    if let Some(ip) = block.peek_all(leaf).iter().find(|ip| !is_host(ip)) {
+    if let Some(ip) = block.get_all_if_valid(leaf).iter().find(|ip| !is_host(ip)) {
         let reason = format!("{ip} is not a host address of {}", subnet.trunc());
         let next_step = "type an address of that subnet";
         findings.error(block.leaf_problem(leaf, reason, next_step));
@@ -93,7 +93,7 @@ pub(super) fn check_on_link(
 }
 
 fn encode_custom_option(custom: &Block) -> Result<Vec<u8>, Problem> {
-    let kind: String = custom.peek(&ENCODED_TYPE).unwrap_or_default();
+    let kind: String = custom.get_if_valid(&ENCODED_TYPE).unwrap_or_default();
     let encode_one = |text: &str| {
         Some(match kind.as_str() {
             "uint8" => vec![text.parse().ok()?],
@@ -107,7 +107,10 @@ fn encode_custom_option(custom: &Block) -> Result<Vec<u8>, Problem> {
         })
     };
     let problem = |reason: &str, fix| custom.leaf_problem(&CUSTOM_OPTION_VALUE, reason, fix);
-    let values: Option<Vec<Vec<u8>>> = custom.texts(&CUSTOM_OPTION_VALUE).map(encode_one).collect();
+    let values: Option<Vec<Vec<u8>>> = custom
+        .value_texts(&CUSTOM_OPTION_VALUE)
+        .map(encode_one)
+        .collect();
     let Some(values) = values else {
         let reason = format!("a value is not of type {kind}");
         return Err(problem(&reason, "correct it, or the encoded-type"));

@@ -56,8 +56,8 @@ pub(super) fn build_dhcp_server(address: &Block, entry: &Block) -> Result<DhcpSe
 
 fn server_subnet(address: &Block, entry: &Block) -> Result<Ipv4Net, Problem> {
     let net = address
-        .peek(&IP_ADDRESS)
-        .zip(address.peek(&PREFIX_LENGTH))
+        .get_if_valid(&IP_ADDRESS)
+        .zip(address.get_if_valid(&PREFIX_LENGTH))
         .and_then(|(ip, length)| Ipv4Net::new(ip, length).ok());
     net.ok_or_else(|| {
         entry.block_problem(
@@ -68,8 +68,8 @@ fn server_subnet(address: &Block, entry: &Block) -> Result<Ipv4Net, Problem> {
 }
 
 fn assigned_host(assignment: &Block) -> Result<DhcpHost, Problem> {
-    let identifier = assignment.peek::<String>(&CLIENT_IDENTIFIER);
-    match (assignment.peek(&LINK_LAYER_ADDRESS), identifier) {
+    let identifier = assignment.get_if_valid::<String>(&CLIENT_IDENTIFIER);
+    match (assignment.get_if_valid(&LINK_LAYER_ADDRESS), identifier) {
         (Some(mac), None) => Ok(DhcpHost::Mac(mac)),
         (None, Some(id)) => Ok(DhcpHost::Identifier(
             options::parse_hex_bytes(&id)
@@ -137,7 +137,7 @@ fn check_pools(
         options::check_dhcp_options(pool, subnet, findings);
         options::check_on_link(pool, &START_ADDRESS, subnet, findings);
         options::check_on_link(pool, &END_ADDRESS, subnet, findings);
-        let ends = [&START_ADDRESS, &END_ADDRESS].map(|it| pool.peek::<Ipv4Addr>(it));
+        let ends = [&START_ADDRESS, &END_ADDRESS].map(|it| pool.get_if_valid::<Ipv4Addr>(it));
         let [Some(first), Some(last)] = ends else {
             continue;
         };
@@ -175,7 +175,7 @@ fn check_assignments(
     for block in parents.flat_map(|it| it.blocks(&STATIC_ASSIGNMENT)) {
         options::check_dhcp_options(block, subnet, findings);
         options::check_on_link(block, &ASSIGNED_ADDRESS, subnet, findings);
-        let address = block.peek::<IpAddr>(&ASSIGNED_ADDRESS);
+        let address = block.get_if_valid::<IpAddr>(&ASSIGNED_ADDRESS);
         if address.is_some_and(|ip| reserved.contains(&ip) || !addresses.insert(ip)) {
             let reason = "the router, a gateway or another assignment has this address";
             findings.error(block.block_problem(reason, "choose a free address"));

@@ -16,12 +16,12 @@ pub(super) fn check_loopbacks(
     placement: RoutingPlacement,
     findings: &mut Findings,
 ) {
-    let neighbors = || routing.within(&bgp::BGP).blocks(&bgp::NEIGHBOR);
+    let neighbors = || routing.child_or_self(&bgp::BGP).blocks(&bgp::NEIGHBOR);
     let mut used: BTreeSet<IpAddr> = neighbors()
-        .filter_map(|it| it.peek::<IpAddr>(&bgp::NEIGHBOR_ADDRESS))
+        .filter_map(|it| it.get_if_valid::<IpAddr>(&bgp::NEIGHBOR_ADDRESS))
         .collect();
     for block in routing.blocks(&LOOPBACK) {
-        let Some(address) = block.peek::<IpAddr>(&LOOPBACK_ADDRESS) else {
+        let Some(address) = block.get_if_valid::<IpAddr>(&LOOPBACK_ADDRESS) else {
             continue;
         };
         let (reason, next_step) = if !is_routable(address) {
@@ -50,19 +50,21 @@ pub(super) fn check_loopbacks(
 }
 
 fn check_bgp_local_address(routing: &Block, neighbor: &Block, findings: &mut Findings) {
-    let local = neighbor.within(&bgp::TRANSPORT).within(&bgp::LOCAL_ADDRESS);
-    let Some(name) = local.peek::<String>(&bgp::ROUTING_INTERFACE) else {
+    let local = neighbor
+        .child_or_self(&bgp::TRANSPORT)
+        .child_or_self(&bgp::LOCAL_ADDRESS);
+    let Some(name) = local.get_if_valid::<String>(&bgp::ROUTING_INTERFACE) else {
         return;
     };
     let Some(loopback) = routing.blocks(&LOOPBACK).find(|it| it.key() == name) else {
-        return findings.error_with(|| {
+        return findings.error_lazy(|| {
             let known = routing.blocks(&LOOPBACK).map(Block::key);
             local.unknown_reference(&bgp::ROUTING_INTERFACE, "routing interface", known)
         });
     };
     let ends = loopback
-        .peek::<IpAddr>(&LOOPBACK_ADDRESS)
-        .zip(neighbor.peek::<IpAddr>(&bgp::NEIGHBOR_ADDRESS));
+        .get_if_valid::<IpAddr>(&LOOPBACK_ADDRESS)
+        .zip(neighbor.get_if_valid::<IpAddr>(&bgp::NEIGHBOR_ADDRESS));
     if ends.is_some_and(|(ours, theirs)| ours.is_ipv4() != theirs.is_ipv4()) {
         findings.error(local.leaf_problem(
             &bgp::ROUTING_INTERFACE,

@@ -15,7 +15,7 @@ pub(super) fn check_authentication(interface: &Block, is_v6: bool, findings: &mu
             .map(|key| (key, &ospf::KEY_VALUE, 16))
             .chain([(interface, &ospf::PASSWORD, 8)])
     {
-        if block.peek(leaf).is_some_and(|secret: String| {
+        if block.get_if_valid(leaf).is_some_and(|secret: String| {
             secret.len() > limit && secret != crate::secrets::dummy_secret(leaf)
         }) {
             let reason = format!("it has more than {limit} characters");
@@ -23,7 +23,7 @@ pub(super) fn check_authentication(interface: &Block, is_v6: bool, findings: &mu
         }
     }
     let (has_password, has_key) = (interface.has(&ospf::PASSWORD), keys().next().is_some());
-    let (reason, next_step) = match interface.peek(&ospf::AUTHENTICATION_TYPE) {
+    let (reason, next_step) = match interface.get_if_valid(&ospf::AUTHENTICATION_TYPE) {
         Some(Type::Simple | Type::Md5) if is_v6 => {
             ("OSPFv3 authentication is not supported", "leave it out")
         }
@@ -39,21 +39,27 @@ pub(super) fn check_authentication(interface: &Block, is_v6: bool, findings: &mu
 }
 
 pub(super) fn check_graceful_restart(router: &Block, protocol: &Block, findings: &mut Findings) {
-    let restart = protocol.within(&ospf::GRACEFUL_RESTART);
-    if restart.peek(&ospf::RESTART_MODE) != Some(RestartMode::Enabled) {
+    let restart = protocol.child_or_self(&ospf::GRACEFUL_RESTART);
+    if restart.get_if_valid(&ospf::RESTART_MODE) != Some(RestartMode::Enabled) {
         return;
     }
-    let period = restart.peek::<u16>(&ospf::RESTART_TIME);
+    let period = restart.get_if_valid::<u16>(&ospf::RESTART_TIME);
     let mut interfaces = protocol
         .blocks(&ospf::AREA)
         .flat_map(|it| it.blocks(&ospf::INTERFACE));
-    if period >= router.within(&HA).within(&HA_ROUTING).peek(&HOLD_FIB_TIME) {
+    if period
+        >= router
+            .child_or_self(&HA)
+            .child_or_self(&HA_ROUTING)
+            .get_if_valid(&HOLD_FIB_TIME)
+    {
         let reason = "held routes may expire before the restart ends";
         let next_step = "make it shorter than ha routing hold-fib-time";
         findings.warning(restart.leaf_problem(&ospf::RESTART_TIME, reason, next_step));
-    } else if interfaces
-        .any(|it| it.peek(&ospf::PASSIVE) == Some(false) && period <= it.peek(&ospf::DEAD_INTERVAL))
-    {
+    } else if interfaces.any(|it| {
+        it.get_if_valid(&ospf::PASSIVE) == Some(false)
+            && period <= it.get_if_valid(&ospf::DEAD_INTERVAL)
+    }) {
         let reason = "an adjacency may need a whole dead-interval to return";
         let next_step = "type at least twice the dead-interval";
         findings.warning(restart.leaf_problem(&ospf::RESTART_TIME, reason, next_step));

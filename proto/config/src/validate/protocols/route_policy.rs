@@ -24,7 +24,7 @@ pub(super) fn check_route_policies(routing: &Block, findings: &mut Findings) {
     let policies = routing.blocks(&policy::POLICY);
     for statement in policies.flat_map(|it| it.blocks(&policy::STATEMENT)) {
         check_prefixes(statement, findings);
-        let set = statement.within(&policy::SET_ATTRIBUTES);
+        let set = statement.child_or_self(&policy::SET_ATTRIBUTES);
         check_values(statement, &policy::MATCH_AS_PATH, as_path_error, findings);
         check_values(
             statement,
@@ -80,10 +80,11 @@ fn check_policy_reference(
     let policies = || routing.blocks(&policy::POLICY);
     let Some(named) = policies().find(|it| it.key() == name.text) else {
         return findings
-            .error_with(|| block.unknown_reference(leaf, "policy", policies().map(Block::key)));
+            .error_lazy(|| block.unknown_reference(leaf, "policy", policies().map(Block::key)));
     };
     for &setting in refused {
-        let uses = |it: &Block| it.has(setting) || it.within(&policy::SET_ATTRIBUTES).has(setting);
+        let uses =
+            |it: &Block| it.has(setting) || it.child_or_self(&policy::SET_ATTRIBUTES).has(setting);
         if named.blocks(&policy::STATEMENT).any(uses) {
             let reason = format!(
                 "the policy uses {}, which does not apply here",
@@ -97,8 +98,8 @@ fn check_policy_reference(
 
 fn check_prefixes(statement: &Block, findings: &mut Findings) {
     for matched in statement.blocks(&policy::MATCH) {
-        let prefix: Option<IpNet> = matched.peek(&policy::PREFIX);
-        let Some((prefix, up_to)) = prefix.zip(matched.peek(&policy::UP_TO_LENGTH)) else {
+        let prefix: Option<IpNet> = matched.get_if_valid(&policy::PREFIX);
+        let Some((prefix, up_to)) = prefix.zip(matched.get_if_valid(&policy::UP_TO_LENGTH)) else {
             continue;
         };
         let (least, most) = (prefix.prefix_len(), prefix.max_prefix_len());

@@ -16,10 +16,10 @@ fn subject(name: &str) -> Subject {
 /// Credentials that `authority` issued at the Unix time `date`, with a proof of CA key possession made by `signer`, if
 /// given.
 fn credentials_issued_at(
-    authority: &Authority,
+    authority: &CertificateAuthority,
     name: &str,
     date: u64,
-    signer: Option<&Authority>,
+    signer: Option<&CertificateAuthority>,
 ) -> Credentials {
     let key = MemberKey::generate().unwrap();
     let request = key.certificate_request(&subject(name)).unwrap();
@@ -50,7 +50,7 @@ fn connect_both_ways(a: &Credentials, b: &Credentials) -> [bool; 2] {
 #[test]
 fn expired_certificate_is_accepted_only_with_a_proof_of_the_ca_key() {
     let [west, other_ca] =
-        [(); 2].map(|()| Authority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap());
+        [(); 2].map(|()| CertificateAuthority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap());
     let a = credentials_issued_at(&west, "a", EXPIRED_ISSUE_TIME, Some(&west));
     for (signer, expected) in [(Some(&west), true), (Some(&other_ca), false), (None, false)] {
         assert_eq!(
@@ -66,7 +66,7 @@ fn expired_certificate_is_accepted_only_with_a_proof_of_the_ca_key() {
 #[test]
 fn not_yet_valid_certificate_is_accepted_only_by_a_key_holder_of_the_same_ca() {
     let [west, other_ca] =
-        [(); 2].map(|()| Authority::generate(label("west"), FUTURE_ISSUE_TIME).unwrap());
+        [(); 2].map(|()| CertificateAuthority::generate(label("west"), FUTURE_ISSUE_TIME).unwrap());
     let node = credentials_issued_at(&west, "a", FUTURE_ISSUE_TIME, Some(&west));
     let postdated = credentials_issued_at(&west, "b", FUTURE_ISSUE_TIME, None);
     assert_eq!(connect_both_ways(&node, &postdated), [true; 2]);
@@ -88,7 +88,7 @@ fn not_yet_valid_certificate_is_accepted_only_by_a_key_holder_of_the_same_ca() {
 
 #[test]
 fn ca_key_proof_is_not_sent_to_a_client_that_does_not_request_it() {
-    let west = Authority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
+    let west = CertificateAuthority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
     let node = credentials_issued_at(&west, "a", EXPIRED_ISSUE_TIME, Some(&west));
     let refused =
         run_handshake(join_client_config(&join_token(&west)).unwrap(), &node).unwrap_err();

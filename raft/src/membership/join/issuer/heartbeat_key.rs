@@ -9,7 +9,7 @@ use runtime::files;
 use tokio::sync::Notify;
 use types::{Fingerprint, Name};
 
-use super::refused_failure;
+use super::refused_request_error;
 use crate::protocol::transport::RpcFailure;
 
 /// The heartbeat key file, and the join that last rotated the key.
@@ -35,7 +35,7 @@ impl HeartbeatKey {
     /// a voter. `local_name` appears in the error.
     pub(super) fn read(&self, local_name: &Name) -> Result<String, RpcFailure> {
         let lacking = |what: String| {
-            refused_failure(format!(
+            refused_request_error(format!(
                 "{what}, and a joining node needs the heartbeat key: restore it on {local_name}, or \
                  use a token from another node; the token is still valid"
             ))

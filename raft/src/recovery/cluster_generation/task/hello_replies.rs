@@ -8,8 +8,8 @@ use types::{Name, NodeId};
 
 use super::{ClusterGenerationTask, GenerationEnd, PendingWork};
 use crate::group::{ControlGroup, LogId, MemberId};
-use crate::network::has_control_status;
-use crate::peers::local::{LocalState, OutdatedPart};
+use crate::network::has_control_group_status;
+use crate::peers::local::{LocalState, OutdatedLocalState};
 use crate::plan::MemberKind;
 use crate::recovery::cluster_generation::ForceQuorumRequest;
 
@@ -20,7 +20,7 @@ impl<'a> ClusterGenerationTask<'a> {
         work: &PendingWork<'a>,
     ) -> Option<GenerationEnd> {
         // A permanently stopped group does not compete. One that has only paused is reported again later.
-        let stopped = |reply: &HelloReply| !has_control_status(reply) && reply.control_formed;
+        let stopped = |reply: &HelloReply| !has_control_group_status(reply) && reply.control_formed;
         let local = &self.supervisor.control.local;
         let is_stopped_node = |reply: &HelloReply| stopped(reply) && is_from_node(local, reply);
         if replies.iter().any(is_stopped_node)
@@ -51,10 +51,10 @@ impl<'a> ClusterGenerationTask<'a> {
             }
         }
         let mut replies = replies.to_vec();
-        replies.retain(|reply| has_control_status(reply) || !reply.control_formed);
+        replies.retain(|reply| has_control_group_status(reply) || !reply.control_formed);
         let replies = replies.as_slice();
         let step_down_to = self
-            .generation_for_abandoned_witness(replies)
+            .generation_for_witness_to_follow(replies)
             .or_else(|| self.generation_to_join_without_quorum(replies));
         if let Some(to) = step_down_to {
             return Some(GenerationEnd::StepDown(to));
@@ -62,7 +62,7 @@ impl<'a> ClusterGenerationTask<'a> {
         let mut each = replies.iter();
         let end = each
             .find_map(|reply| self.handle_hello_reply(reply, work))
-            .or_else(|| self.switch_if_uninitialized(replies));
+            .or_else(|| self.switch_generation_if_uninitialized(replies));
         // Check this last, so that an outdated store is detected first.
         let restarted = self.peer_restarted_empty(replies);
         self.lost_voter = restarted.map(|(member, _)| member.node);
@@ -75,20 +75,21 @@ impl<'a> ClusterGenerationTask<'a> {
 
     /// While this member's control group is uninitialized, switches to a preferable cluster generation if `replies`
     /// report one. All members rank generations alike, or they could alternate forever.
-    fn switch_if_uninitialized(&self, replies: &[HelloReply]) -> Option<GenerationEnd> {
+    fn switch_generation_if_uninitialized(&self, replies: &[HelloReply]) -> Option<GenerationEnd> {
         if self.running.is_initialized() {
             return None;
         }
         let local = &self.supervisor.control.local;
         let mut reported = reported_generations(local, replies);
-        let may_join = |it| !local.had_later_generation(it) && !local.has_left_generation(it);
+        let may_join = |it| !local.has_held_newer_generation(it) && !local.has_left_generation(it);
         reported.retain(|found| may_join(found.cluster_generation));
-        better_generation(self.cluster_generation, &reported).map(GenerationEnd::SwitchGeneration)
+        preferred_reported_generation(self.cluster_generation, &reported)
+            .map(GenerationEnd::SwitchGeneration)
     }
 
     /// Forces quorum automatically in a two-member cluster whose other node has restarted with an empty store. That
     /// node's old vote is lost, and every commit needed this node's vote, so all data is here. The other node rejoins
-    /// as a new member, unless it had committed alone (see `LocalState::had_later_generation`).
+    /// as a new member, unless it had committed alone (see `LocalState::has_held_newer_generation`).
     ///
     /// This applies only if this task has seen the old member. After a restart the local store could itself be a
     /// restored one, so an operator must decide.
@@ -155,11 +156,11 @@ impl<'a> ClusterGenerationTask<'a> {
         let is_node = is_from_node(local, reply);
         let last_active = Incarnation(reply.life_in_force);
         // A store initialized by this incarnation has no earlier votes that it could have lost.
-        let knows_no_later = reply.control_formed && !local.store_missed_incarnation(last_active);
+        let knows_no_later = reply.control_formed && !local.store_predates_incarnation(last_active);
         if is_node && (knows_no_later || self.has_fresh_store()) {
             local.complete_rollback_check();
         }
-        let outdated = self.detect_outdated(reply).filter(|_| is_node);
+        let outdated = self.detect_outdated_local_state(reply).filter(|_| is_node);
         if let Some(what) = outdated.or_else(|| self.detect_missing_membership(reply)) {
             return Some(GenerationEnd::Outdated(what));
         }
@@ -191,29 +192,29 @@ impl<'a> ClusterGenerationTask<'a> {
 
     /// Checks whether another node's `reply` shows that the local store or incarnation is outdated, and returns which.
     /// Do not pass a witness's reply: a witness cannot restore data, and an operator may need the local copy.
-    fn detect_outdated(&self, reply: &HelloReply) -> Option<OutdatedPart> {
+    fn detect_outdated_local_state(&self, reply: &HelloReply) -> Option<OutdatedLocalState> {
         let local = &self.supervisor.control.local;
         let last_active = Incarnation(reply.life_in_force);
         if last_active > local.incarnation {
-            return Some(OutdatedPart::Incarnation);
+            return Some(OutdatedLocalState::Incarnation);
         }
         let same_generation = generation_of(reply) == Some(self.cluster_generation);
         let has_successor = Incarnation(reply.control_life) > self.running.id.incarnation;
         // As in `start`: two voters need each other's votes, so neither can vote twice.
         let may_vote_twice =
-            local.roster.current().members().len() > 2 || self.running.has_quorum_alone();
+            local.member_list.current().members().len() > 2 || self.running.has_quorum_alone();
         // Votes from before this node forced quorum do not matter in the generation that it started.
         let is_before = self.cluster_generation.bootstrap_node == local.member.id
             && last_active < self.cluster_generation.incarnation;
-        let forgot = may_vote_twice && local.store_missed_incarnation(last_active) && !is_before;
+        let forgot = may_vote_twice && local.store_predates_incarnation(last_active) && !is_before;
         let is_older = !self.has_fresh_store() && (has_successor || forgot);
-        (same_generation && is_older).then_some(OutdatedPart::Store)
+        (same_generation && is_older).then_some(OutdatedLocalState::Store)
     }
 
     /// Detects a restored store on a sole voter. A sole voter makes every membership change itself, so a later
     /// membership at another member proves that the store is outdated. A witness's reply is enough, because the data is
     /// quarantined and an operator can restore it.
-    fn detect_missing_membership(&self, reply: &HelloReply) -> Option<OutdatedPart> {
+    fn detect_missing_membership(&self, reply: &HelloReply) -> Option<OutdatedLocalState> {
         #[cfg(feature = "mutants")]
         if crate::mutants::is_enabled(crate::mutants::Mutant::RestoredStoreTrusted) {
             return None;
@@ -224,7 +225,7 @@ impl<'a> ClusterGenerationTask<'a> {
         }
         let newest = self.running.newest_membership();
         let newest = newest.log_id().as_ref().map(LogId::<ControlGroup>::index);
-        (reply.control_membership > newest).then_some(OutdatedPart::Store)
+        (reply.control_membership > newest).then_some(OutdatedLocalState::Store)
     }
 
     /// The competing cluster generation to join, if the voters that this node needs for a quorum have moved there. This
@@ -259,7 +260,7 @@ impl<'a> ClusterGenerationTask<'a> {
 
     /// On a witness, the best cluster generation to join once every node is in another one that is not older. A witness
     /// cannot continue a generation alone.
-    fn generation_for_abandoned_witness(
+    fn generation_for_witness_to_follow(
         &self,
         replies: &[HelloReply],
     ) -> Option<ClusterGeneration> {
@@ -274,7 +275,7 @@ impl<'a> ClusterGenerationTask<'a> {
             .filter(|other| *other != own && other.generation >= own.generation)
             .filter(|other| !local.has_left_generation(*other))
             .collect();
-        let all_moved = generations.len() == local.roster.current().nodes().count();
+        let all_moved = generations.len() == local.member_list.current().nodes().count();
         generations.into_iter().max().filter(|_| all_moved)
     }
 }
@@ -317,7 +318,7 @@ pub(in crate::recovery::cluster_generation) fn reported_generations(
 }
 
 /// The best `reported` cluster generation, if an uninitialized member should join it instead of `own`.
-fn better_generation(
+fn preferred_reported_generation(
     own: ClusterGeneration,
     reported: &[ReportedGeneration],
 ) -> Option<ClusterGeneration> {
@@ -351,13 +352,16 @@ mod tests {
         for reported in [[first, later], [later, first]] {
             let reported =
                 reported.map(|cluster_generation| reported_generation(cluster_generation, true));
-            assert_eq!(better_generation(first, &reported), Some(later));
-            assert_eq!(better_generation(second, &reported), Some(later));
-            assert_eq!(better_generation(later, &reported), None);
+            assert_eq!(preferred_reported_generation(first, &reported), Some(later));
+            assert_eq!(
+                preferred_reported_generation(second, &reported),
+                Some(later)
+            );
+            assert_eq!(preferred_reported_generation(later, &reported), None);
         }
-        let gone = better_generation(later, &[reported_generation(first, true)]);
+        let gone = preferred_reported_generation(later, &[reported_generation(first, true)]);
         assert_eq!(gone, Some(first), "no member reports the later generation");
-        assert_eq!(better_generation(later, &[]), None);
+        assert_eq!(preferred_reported_generation(later, &[]), None);
     }
 
     #[test]
@@ -369,13 +373,13 @@ mod tests {
             reported_generation(other, false),
             reported_generation(one, true),
         ];
-        assert_eq!(better_generation(other, &reported), Some(one));
-        assert_eq!(better_generation(one, &reported), None);
+        assert_eq!(preferred_reported_generation(other, &reported), Some(one));
+        assert_eq!(preferred_reported_generation(one, &reported), None);
         let later = other.next(NodeId(2), Incarnation(9));
         let reported = [
             reported_generation(later, false),
             reported_generation(one, true),
         ];
-        assert_eq!(better_generation(one, &reported), Some(later));
+        assert_eq!(preferred_reported_generation(one, &reported), Some(later));
     }
 }

@@ -253,7 +253,7 @@ fn step_down_interrupted_at_any_write_reaches_the_same_final_state() {
                 step_down_until_power_loss(&disk, writes);
                 let found = content_after_restart(&disk);
                 let holds = found.cluster_generation == Some(first_generation());
-                let state = instance_data(&disk).state_with_whole_log();
+                let state = instance_data(&disk).state_including_uncommitted();
                 // At any moment the commits are in the log, quarantined or handed over.
                 assert!(
                     !holds || state.revision() == Revision(3),
@@ -282,7 +282,10 @@ fn committed_revision_excludes_the_uncommitted_log_tail() {
         .unwrap();
     let held_now = instance_data(&store);
     assert_eq!(held_now.committed_revision(), Revision(2));
-    assert_eq!(held_now.state_with_whole_log().revision(), Revision(3));
+    assert_eq!(
+        held_now.state_including_uncommitted().revision(),
+        Revision(3)
+    );
     // In restored quarantine data, only this node has the revisions after its forced quorum.
     let started = held_now.force_quorum(LOCAL_ID, INCARNATION, &forced_quorum(), Vec::new());
     let (changes, started) = started.unwrap().unwrap();

@@ -70,24 +70,27 @@ fn unreplicated_commits_are_counted_only_once_their_size_reaches_the_limit() {
         .write()
         .entries
         .extend((0..10).map(|index| (index, commit_entry(index))));
-    let limit = 4 * MIN_COMMIT_BYTES;
-    assert_eq!(store.unreplicated_count_at_limit(limit), Some(10));
+    let limit = 4 * MIN_ACCOUNTED_COMMIT_BYTES;
     assert_eq!(
-        store.unreplicated_count_at_limit(10 * MIN_COMMIT_BYTES + 1),
+        store.unreplicated_commit_count_if_over_limit(limit),
+        Some(10)
+    );
+    assert_eq!(
+        store.unreplicated_commit_count_if_over_limit(10 * MIN_ACCOUNTED_COMMIT_BYTES + 1),
         None
     );
     store.log.write().purge_up_to(3);
     assert_eq!(
-        store.unreplicated_count_at_limit(limit),
+        store.unreplicated_commit_count_if_over_limit(limit),
         Some(10),
         "purged or not"
     );
     store.mark_replicated(6);
-    assert_eq!(store.unreplicated_count_at_limit(limit), None);
+    assert_eq!(store.unreplicated_commit_count_if_over_limit(limit), None);
     assert_eq!(
-        store.unreplicated_count_at_limit(3 * MIN_COMMIT_BYTES),
+        store.unreplicated_commit_count_if_over_limit(3 * MIN_ACCOUNTED_COMMIT_BYTES),
         Some(3)
     );
     store.mark_replicated(u64::MAX);
-    assert_eq!(store.unreplicated_count_at_limit(1), None);
+    assert_eq!(store.unreplicated_commit_count_if_over_limit(1), None);
 }

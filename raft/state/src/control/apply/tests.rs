@@ -45,7 +45,7 @@ fn checksum_covers_every_part_of_the_control_state() {
     });
     for command in [
         set_config(0, "a"),
-        keep_candidate("b", candidate_config(4, "x")),
+        store_candidate_command("b", candidate_config(4, "x")),
         forced_quorum,
         claim_port_blocks(NODE_A, 0, 1),
     ] {
@@ -79,7 +79,7 @@ fn candidate_config(revision: u64, text: &str) -> Candidate {
     }
 }
 
-fn keep_candidate(name: &str, candidate: Candidate) -> ControlCommand {
+fn store_candidate_command(name: &str, candidate: Candidate) -> ControlCommand {
     ControlCommand::StoreCandidate {
         name: Name::from(name),
         candidate,

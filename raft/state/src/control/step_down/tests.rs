@@ -27,7 +27,7 @@ fn lower_ranked_node() -> StepDownMachine {
     machine
 }
 
-fn frozen_node() -> StepDownMachine {
+fn node_with_blocked_proposals() -> StepDownMachine {
     let mut machine = lower_ranked_node();
     machine.handle(Event::PeerRank(generation_rank(2, 2, 6)), NOW);
     machine.handle(Event::ProposalsDrained { committed: 5 }, NOW);
@@ -50,7 +50,7 @@ fn node_steps_down_immediately_for_a_higher_generation_but_never_for_a_lower() {
 }
 
 #[test]
-fn lower_ranked_node_freezes_before_it_requests_to_step_down() {
+fn lower_ranked_node_blocks_proposals_before_it_requests_to_step_down() {
     let mut machine = lower_ranked_node();
     assert_eq!(
         machine.handle(Event::PeerRank(generation_rank(2, 2, 6)), NOW),
@@ -71,7 +71,7 @@ fn lower_ranked_node_freezes_before_it_requests_to_step_down() {
         machine.handle(Event::Tick, later),
         [Action::SendRequest(request)]
     );
-    assert!(machine.is_frozen());
+    assert!(machine.are_proposals_blocked());
     let accepted = Event::ReplyReceived {
         request_id: 10,
         reply: StepDownReply::Accepted,
@@ -85,7 +85,7 @@ fn lower_ranked_node_freezes_before_it_requests_to_step_down() {
 }
 
 #[test]
-fn node_unfreezes_if_in_flight_commits_raise_its_rank_above_the_peer() {
+fn node_resumes_proposals_if_in_flight_commits_raise_its_rank_above_the_peer() {
     let mut machine = lower_ranked_node();
     machine.handle(Event::PeerRank(generation_rank(2, 2, 6)), NOW);
     assert_eq!(
@@ -96,18 +96,18 @@ fn node_unfreezes_if_in_flight_commits_raise_its_rank_above_the_peer() {
 
 #[test]
 fn reply_to_an_earlier_step_down_request_is_ignored() {
-    let mut machine = frozen_node();
+    let mut machine = node_with_blocked_proposals();
     let stale = Event::ReplyReceived {
         request_id: 9,
         reply: StepDownReply::Accepted,
     };
     assert_eq!(machine.handle(stale, NOW), []);
-    assert!(machine.is_frozen());
+    assert!(machine.are_proposals_blocked());
 }
 
 #[test]
-fn frozen_node_replies_based_on_its_frozen_commit_index() {
-    let mut machine = frozen_node();
+fn node_with_blocked_proposals_replies_based_on_its_final_commit_index() {
+    let mut machine = node_with_blocked_proposals();
     machine.handle(Event::CommitIndex(Some(8)), NOW);
     let request = StepDownRequest {
         request_id: 3,
@@ -123,7 +123,7 @@ fn frozen_node_replies_based_on_its_frozen_commit_index() {
 }
 
 #[test]
-fn freeze_ends_on_refusal_generation_change_or_empty_peer_store() {
+fn proposals_resume_on_refusal_generation_change_or_empty_peer_store() {
     let refused = Event::ReplyReceived {
         request_id: 10,
         reply: StepDownReply::Refused,
@@ -134,13 +134,13 @@ fn freeze_ends_on_refusal_generation_change_or_empty_peer_store() {
         Event::GenerationChanged(next),
         Event::PeerStoreEmpty,
     ] {
-        let mut machine = frozen_node();
+        let mut machine = node_with_blocked_proposals();
         assert_eq!(
             machine.handle(end.clone(), NOW),
             [Action::ResumeProposals],
             "{end:?}"
         );
-        assert!(!machine.is_frozen());
+        assert!(!machine.are_proposals_blocked());
     }
 }
 

@@ -118,7 +118,7 @@ impl Simulation {
             })
             .unwrap(),
             alive: false,
-            gate: None,
+            forwarding_epoch: None,
             is_draining: false,
             actions: Vec::new(),
             links: [true; MEMBER_COUNT as usize],
@@ -126,7 +126,7 @@ impl Simulation {
             fence_valid_until: Instant::START,
             next_heartbeat_at: Instant::FAR_FUTURE,
             peer_last_seen_at: None,
-            grace_until: Instant::START,
+            heartbeat_grace_until: Instant::START,
         };
         let [first, second] = setup.priorities;
         Self {
@@ -174,7 +174,7 @@ impl Simulation {
     /// Simulates SIGKILL: the node sends nothing more, and its epoch fence disappears with the process.
     pub fn kill(&mut self, node: usize) {
         self.nodes[node].alive = false;
-        self.nodes[node].gate = None;
+        self.nodes[node].forwarding_epoch = None;
         self.nodes[node].is_draining = false;
     }
 
@@ -282,7 +282,7 @@ impl Simulation {
             self.perform_action(node, &action);
         }
         let active = matches!(self.nodes[node].group.state(), GroupState::Active { .. });
-        let has_gate = self.nodes[node].gate.is_some() && !self.nodes[node].is_draining;
+        let has_gate = self.nodes[node].forwarding_epoch.is_some() && !self.nodes[node].is_draining;
         assert_eq!(has_gate, active, "gate open iff Active");
     }
 
@@ -345,8 +345,8 @@ impl Simulation {
         if late >= HEARTBEAT_INTERVAL {
             let heard_at = self.nodes[node].peer_last_seen_at;
             // The grace period is granted only once per received heartbeat.
-            if heard_at.is_some_and(|at| self.nodes[node].grace_until < at) {
-                self.nodes[node].grace_until = self.now + HEARTBEAT_INTERVAL;
+            if heard_at.is_some_and(|at| self.nodes[node].heartbeat_grace_until < at) {
+                self.nodes[node].heartbeat_grace_until = self.now + HEARTBEAT_INTERVAL;
             }
         }
         if late >= HEARTBEAT_INTERVAL * 2 {

@@ -13,7 +13,7 @@ pub(super) const FENCE_LEASE: Duration = Duration::from_millis(20);
 pub struct Node {
     pub group: Group,
     pub alive: bool,
-    pub gate: Option<Epoch>,
+    pub forwarding_epoch: Option<Epoch>,
     /// Whether the node is draining: its epoch fence is still open after a switchover.
     pub is_draining: bool,
     pub actions: Vec<(Instant, Action)>,
@@ -27,13 +27,13 @@ pub struct Node {
     pub(super) peer_last_seen_at: Option<Instant>,
     /// The end of a grace period in which the peer's heartbeats do not time out, granted because this node's thread was
     /// late.
-    pub(super) grace_until: Instant,
+    pub(super) heartbeat_grace_until: Instant,
 }
 
 impl Node {
     /// Whether the node forwards packets at `now`.
     pub fn forwards(&self, now: Instant) -> bool {
-        self.gate.is_some() && now < self.fence_valid_until
+        self.forwarding_epoch.is_some() && now < self.fence_valid_until
     }
 
     /// Whether the node has the active role and is forwarding, not draining.
@@ -47,6 +47,6 @@ impl Node {
 
     pub(super) fn heartbeat_timeout_at(&self) -> Option<Instant> {
         let last_seen_at = self.peer_last_seen_at?;
-        Some((last_seen_at + HEARTBEAT_TIMEOUT).max(self.grace_until))
+        Some((last_seen_at + HEARTBEAT_TIMEOUT).max(self.heartbeat_grace_until))
     }
 }

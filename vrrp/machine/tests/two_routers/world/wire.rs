@@ -1,14 +1,14 @@
 //! Delivers simulated messages and performs a node's actions.
 
 use types::ConflictProbe;
-use vrrp_machine::{Action, Advert, AdvertInterval, Event, MemberId, PeerClaim};
+use vrrp_machine::{Action, Advert, AdvertInterval, Event, HeartbeatState, MemberId};
 
 use super::{LINK_LATENCY, MEMBER_COUNT, Simulation, group_plan};
 
 pub(super) enum Message {
     Advert(MemberId, Advert),
     Probe(MemberId, ConflictProbe),
-    Heartbeat(PeerClaim),
+    Heartbeat(HeartbeatState),
 }
 
 impl Simulation {
@@ -47,7 +47,7 @@ impl Simulation {
         let receives_peer = self.nodes[node].peer_last_seen_at.is_some();
         let claim = self.nodes[node]
             .group
-            .heartbeat_claim(receives_peer, self.now);
+            .state_for_heartbeat(receives_peer, self.now);
         if !self.ha_cut && !self.ha_rx_blocked[1 - node] && !self.roll_packet_loss() {
             let at = self.now + LINK_LATENCY;
             self.in_flight
@@ -73,12 +73,12 @@ impl Simulation {
     pub(super) fn perform_action(&mut self, node: usize, action: &Action) {
         match action {
             Action::OpenGate(epoch) => {
-                self.nodes[node].gate = Some(*epoch);
+                self.nodes[node].forwarding_epoch = Some(*epoch);
                 self.nodes[node].is_draining = false;
             }
             Action::Drain => self.nodes[node].is_draining = true,
             Action::CloseGate => {
-                self.nodes[node].gate = None;
+                self.nodes[node].forwarding_epoch = None;
                 self.nodes[node].is_draining = false;
             }
             Action::Heartbeat => self.send_heartbeat(node),

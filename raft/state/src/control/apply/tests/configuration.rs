@@ -69,7 +69,7 @@ fn config_history_keeps_at_most_64_revisions_and_16_mib() {
 }
 
 /// Builds the `SetConfigAlone` command, which earlier versions propose for a commit without the peer.
-fn set_config_alone(base: u64, text: &str) -> ControlCommand {
+fn set_config_without_peer_command(base: u64, text: &str) -> ControlCommand {
     ControlCommand::SetConfigAlone {
         base: Revision(base),
         text: text.to_owned(),
@@ -90,14 +90,17 @@ fn commit_without_the_peer_never_evicts_unreplicated_revisions() {
         revision: Revision(3),
     }));
     for base in 3..67 {
-        let outcome = state.apply(&set_config_alone(base, "alone"));
+        let outcome = state.apply(&set_config_without_peer_command(base, "alone"));
         assert!(
             matches!(outcome, ControlOutcome::ConfigSet { .. }),
             "{base}"
         );
     }
     let full = ControlOutcome::HistoryFull { count: 64 };
-    assert_eq!(state.apply(&set_config_alone(67, "one more")), full);
+    assert_eq!(
+        state.apply(&set_config_without_peer_command(67, "one more")),
+        full
+    );
     assert_eq!(state.history().get(Revision(4)).unwrap().text, "alone");
     // After the peer has rejoined it has all revisions, so an ordinary commit succeeds.
     assert!(matches!(
@@ -113,15 +116,15 @@ fn config_candidate_is_stored_once_under_an_unused_name() {
         name: Name::from(name),
     };
     assert_eq!(
-        state.apply(&keep_candidate("b-r4", candidate_config(4, "x"))),
+        state.apply(&store_candidate_command("b-r4", candidate_config(4, "x"))),
         kept("b-r4")
     );
     assert_eq!(
-        state.apply(&keep_candidate("b-r4", candidate_config(4, "x"))),
+        state.apply(&store_candidate_command("b-r4", candidate_config(4, "x"))),
         kept("b-r4")
     );
     assert_eq!(
-        state.apply(&keep_candidate("b-r4", candidate_config(4, "y"))),
+        state.apply(&store_candidate_command("b-r4", candidate_config(4, "y"))),
         kept("b-r4-2")
     );
     assert_eq!(state.candidates().len(), 2);
@@ -133,7 +136,7 @@ fn config_already_in_the_history_is_not_stored_as_a_candidate() {
     let mut state = ControlState::default();
     state.apply(&set_config(0, "x"));
     assert_eq!(
-        state.apply(&keep_candidate("b-r1", candidate_config(1, "x"))),
+        state.apply(&store_candidate_command("b-r1", candidate_config(1, "x"))),
         ControlOutcome::CandidateInHistory {
             revision: Revision(1)
         }
@@ -145,18 +148,21 @@ fn config_already_in_the_history_is_not_stored_as_a_candidate() {
 fn config_candidates_beyond_the_limit_are_refused_without_eviction() {
     let mut state = ControlState::default();
     for revision in 0..64 {
-        state.apply(&keep_candidate("b", candidate_config(revision, "x")));
+        state.apply(&store_candidate_command(
+            "b",
+            candidate_config(revision, "x"),
+        ));
     }
     let full = ControlOutcome::CandidatesFull {
         count: 64,
         bytes: 64,
     };
-    let one_more = keep_candidate("b", candidate_config(64, "x"));
+    let one_more = store_candidate_command("b", candidate_config(64, "x"));
     assert_eq!(state.apply(&one_more), full);
     assert_eq!(state.candidates().len(), 64);
     // A candidate that is already stored is accepted despite the limit.
     assert!(matches!(
-        state.apply(&keep_candidate("b", candidate_config(63, "x"))),
+        state.apply(&store_candidate_command("b", candidate_config(63, "x"))),
         ControlOutcome::CandidateStored { .. }
     ));
 
@@ -179,9 +185,9 @@ fn config_candidates_beyond_the_limit_are_refused_without_eviction() {
 
     let large = "x".repeat(Candidates::MAX_BYTES);
     let mut state = ControlState::default();
-    state.apply(&keep_candidate("b", candidate_config(1, &large)));
+    state.apply(&store_candidate_command("b", candidate_config(1, &large)));
     assert!(matches!(
-        state.apply(&keep_candidate("b", candidate_config(2, "x"))),
+        state.apply(&store_candidate_command("b", candidate_config(2, "x"))),
         ControlOutcome::CandidatesFull { count: 1, .. }
     ));
 }

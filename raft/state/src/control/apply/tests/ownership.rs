@@ -51,19 +51,19 @@ fn port_blocks_are_released_only_for_a_removed_node() {
     ];
     for step in steps {
         state.apply(&step);
-        assert_eq!(state.removed_with_port_blocks(), []);
+        assert_eq!(state.removed_nodes_owning_port_blocks(), []);
         assert_eq!(state.apply(&release), ControlOutcome::Nothing);
         assert_eq!(held(&state, NODE_B), 109, "{step}");
     }
     state.apply(&ControlCommand::Members(MembersCommand::RemoveMember {
         id: NODE_B,
     }));
-    assert_eq!(state.removed_with_port_blocks(), [NODE_B]);
+    assert_eq!(state.removed_nodes_owning_port_blocks(), [NODE_B]);
     for _ in 0..2 {
         assert_eq!(state.apply(&release), ControlOutcome::PortBlocksReleased);
         assert_eq!((held(&state, NODE_A), held(&state, NODE_B)), (1, 0));
     }
-    assert_eq!(state.removed_with_port_blocks(), []);
+    assert_eq!(state.removed_nodes_owning_port_blocks(), []);
     assert_eq!(
         granted_blocks(state.apply(&claim_port_blocks(NODE_A, 1, 109))).len(),
         110
