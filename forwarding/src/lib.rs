@@ -97,3 +97,4 @@ pub use shard::table_reader::{SessionRow, SessionTraffic, TableReader};
 pub use state::punt::{
     PuntCandidate, PuntPath, PuntService, PuntVerdict, PuntedFrame, Subscription,
 };
+pub use state::router_sessions::Outbound;

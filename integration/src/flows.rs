@@ -14,6 +14,21 @@ struct TraceCommandLine {
     args: cli::TraceArgs,
 }
 
+/// Settings with which every session takes its NAT port from the node's port blocks.
+pub const RANDOM_PORTS: &str = "\
+router pair nat-rule 1 action source-nat
+router pair nat-rule 1 egress-interface wan
+router pair nat-rule 1 port-mode random
+";
+
+/// Returns the `text` of the member file `name`, with [`RANDOM_PORTS`] if the file is the configuration.
+pub fn with_random_ports(name: &str, text: &str) -> String {
+    if name == "site.conf" {
+        return [text, &authority_config(RANDOM_PORTS)].concat();
+    }
+    text.to_owned()
+}
+
 /// Prefixes each of `lines` with `config authority`. A line that contains `NODE` is repeated for nodes a and b.
 pub fn authority_config(lines: &str) -> String {
     let for_nodes = |line: &str| {

@@ -267,6 +267,7 @@ fn unsafe_code_appears_only_in_allowed_files() {
         "forwarding/xdp/src/receiver.rs",
         "forwarding/xdp/src/syscall.rs",
         "forwarding/xdp/tests/tap/mod.rs",
+        "node/src/session_records/send_buffer.rs",
         "vrrp/src/socket.rs",
         "integration/lab/src/sys.rs",
         "integration/lab/src/sys/packet_ring.rs",

@@ -1,6 +1,7 @@
 //! Connects the `dhcp` crate to the running configuration and the punt path.
 
 mod arp;
+mod client;
 mod dns;
 mod network;
 
@@ -8,6 +9,7 @@ use ::dhcp::Settings;
 use forwarding::PuntService;
 use runtime::{Clock, Subsystem, watch};
 
+pub(crate) use self::client::ClientInputs;
 use self::dns::DnsDataPlane;
 use self::network::DhcpDataPlane;
 use crate::configuration::running::RunningConfig;
@@ -22,6 +24,7 @@ pub(crate) fn start(
     settings: Settings,
     (handle, site): (forwarding::Handle, NodeIdentity),
     (running, role_changes): (watch::Receiver<RunningConfig>, watch::Receiver<()>),
+    clients: ClientInputs,
     clock: Clock,
     subsystem: &mut Subsystem,
 ) -> DhcpHandle {
@@ -31,6 +34,7 @@ pub(crate) fn start(
         site,
         running,
         role_changes,
+        clients,
         server_frames: punt.subscribe(PuntService::DhcpServer),
         client_frames: punt.subscribe(PuntService::DhcpClient),
         arp_socket: None,

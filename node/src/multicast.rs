@@ -1,5 +1,7 @@
 //! Connects the `multicast` crate to the configuration, the data plane, pimd and the peer.
 
+mod mdns;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +36,7 @@ const PEER_RPC_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct MulticastHandle {
     router: watch::Sender<Router>,
     peer_snapshot: watch::Sender<Snapshot>,
+    pub(crate) mdns_counters: Arc<mdns::MdnsCounters>,
 }
 
 impl MulticastHandle {
@@ -53,6 +56,7 @@ impl MulticastHandle {
         replicator: &Replicator,
         subsystem: &mut Subsystem,
     ) {
+        mdns::start(&ctx, Arc::clone(&self.mdns_counters), subsystem);
         let (clock, (table_changes, changes)) = (ctx.clock, watch::channel(()));
         let stream = MulticastReplication {
             handle: self.clone(),
@@ -196,7 +200,12 @@ impl MulticastActor {
             return Err(DropReason::Malformed);
         };
         let message = Message::parse(&punted.frame, &ip)?;
-        self.router.receive(punted.interface, ip.src, &message, now)
+        let result = self.router.receive(punted.interface, ip.src, &message, now);
+        if result == Err(DropReason::MulticastLimit) {
+            let hits = self.ctx.data_plane.status().limit_hits();
+            hits.record(types::Resource::Memberships, ip.src, now);
+        }
+        result
     }
 
     fn poll_router(&mut self, now: Instant) {

@@ -18,6 +18,7 @@ pub(crate) mod firewall;
 pub(crate) mod forwarding;
 pub(crate) mod host_services;
 pub(crate) mod management;
+pub(crate) mod mdns;
 pub(crate) mod multicast;
 pub(crate) mod nat;
 pub(crate) mod neighbors;

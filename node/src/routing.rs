@@ -11,6 +11,7 @@
 //! because a full table occupies it for seconds.
 
 mod convergence;
+mod failback;
 mod local;
 pub(crate) mod next_hops;
 mod peer_failures;
@@ -19,6 +20,7 @@ mod replica;
 pub(crate) mod service_paths;
 mod socket_directory;
 mod updates;
+mod uplink_health;
 mod view;
 
 use std::collections::{BTreeSet, VecDeque};

@@ -5,6 +5,7 @@
 
 mod collector;
 mod connection;
+mod send_buffer;
 mod text;
 
 use std::time::Duration;
@@ -105,6 +106,7 @@ impl Actor for SessionRecordExporter {
     }
 
     async fn stop(mut self) {
+        self.collectors.iter_mut().for_each(Collector::stop_pacing);
         self.export();
     }
 }
@@ -117,8 +119,9 @@ impl SessionRecordExporter {
         let flows = data_plane.flows();
         flows.drain_records(&mut spare, |records| self.enqueue(records));
         self.spare_buffer = spare;
+        let clock = self.view.clock;
         for collector in &mut self.collectors {
-            collector.send(&self.origin, self.view.clock);
+            collector.send(&self.origin, clock.now(), clock.unix_millis());
         }
         let collectors = self.collectors.iter().map(Collector::status);
         let status = collectors.chain(self.otlp_status()).collect();
@@ -159,7 +162,7 @@ impl SessionRecordExporter {
     fn enqueue(&mut self, records: &[FlowRecord]) {
         self.is_batching = true;
         for collector in &mut self.collectors {
-            collector.enqueue(records, &self.origin, self.view.clock);
+            collector.enqueue(records, &self.origin, self.view.clock.unix_millis());
         }
         if self.has_otlp {
             let room = if self

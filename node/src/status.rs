@@ -5,12 +5,16 @@
 pub(crate) mod alarms;
 pub(crate) mod cluster;
 pub(crate) mod dhcp;
+pub(crate) mod dhcp_client;
+mod dhcp_server_stats;
+pub(crate) mod dns;
 pub(crate) mod drift;
-pub(crate) mod explain;
+mod explain;
 pub(crate) mod firewall;
 pub(crate) mod flows;
 pub(crate) mod ha;
 pub(crate) mod history;
+pub(crate) mod host_limits;
 pub(crate) mod interfaces;
 pub(crate) mod links;
 pub(crate) mod members;

@@ -142,6 +142,7 @@ struct SharedHandles {
     data_directory: PathBuf,
     frr_directory: PathBuf,
     dnsmasq_program: PathBuf,
+    cluster_name: String,
     unchecked_devices: Vec<String>,
     process_params: ProcessParams,
     identity: NodeIdentity,
@@ -176,12 +177,8 @@ fn start_subsystems(
     let policy = (running.valid.authority(), &*running.fetched_addresses);
     let planned = plan::forwarding::compile((process, &group_assignment), policy, router, node);
     let data_plane = local::start_data_plane(planned, &gates, clock, packets, subsystem)?;
-    reconcile::apply_preassigned_nat_port_blocks(
-        &data_plane,
-        &identity.node_ids(),
-        &identity,
-        &running,
-    );
+    let members = identity.node_ids();
+    reconcile::apply_preassigned_nat_port_blocks(&data_plane, &members, &identity, &running);
     local::warn_about_cores(node, process.cores);
     let state = cluster.control.state();
     let peer_and_key = (identity.peer().map(|peer| peer.id), heartbeat_key);
@@ -207,6 +204,7 @@ fn start_subsystems(
         data_directory: bootstrap.data_directory.clone(),
         frr_directory: bootstrap.frr_directory.clone(),
         dnsmasq_program: bootstrap.dnsmasq_program.clone(),
+        cluster_name: bootstrap.cluster.to_string(),
         unchecked_devices: bootstrap.devices_without_link_checks.clone(),
         process_params: process,
         identity,

@@ -16,6 +16,7 @@ use crate::namespace::{CONFIG_DIR, DaemonUser, PRIVATE_DIR};
 pub(crate) const SUPERVISION_POLICY: DaemonPolicy = DaemonPolicy {
     max_restart_delay: Duration::from_secs(30),
     log_filter,
+    is_warning: |_| false,
     log_failure: |message, again_in| {
         tracing::warn!(event = "routing-daemon", ?again_in, "{message}");
     },

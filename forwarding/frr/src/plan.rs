@@ -130,7 +130,7 @@ fn core_daemon_configs(inputs: PlanInputs<'_>) -> BTreeMap<Daemon, Vec<Stanza>> 
     // zebra reconnects whenever this line is repeated.
     let fpm = format!("fpm address 127.0.0.1 port {}", wire::fpm::PORT);
     let mut zebra = vec![Stanza::line(fpm).startup_only()];
-    let mut routes = static_route_stanzas(inputs.static_routes);
+    let mut routes = static_route_stanzas(inputs.static_routes, inputs.interfaces);
     // A multihop neighbour may be behind the default route.
     let tracking = ["ip", "ipv6"]
         .map(|ip| Stanza::line(format!("{ip} nht resolve-via-default")).startup_only());
@@ -167,10 +167,10 @@ pub(crate) fn ifindex(giid: Giid) -> u32 {
 }
 
 /// The commands for static routes. FRR keeps one distance per prefix and next hop, so the lowest is used.
-fn static_route_stanzas(routes: &[StaticRoute]) -> Vec<Stanza> {
+fn static_route_stanzas(routes: &[StaticRoute], interfaces: &[PuntInterface]) -> Vec<Stanza> {
     let mut lowest = BTreeMap::new();
     for route in routes {
-        let command = static_route_command(route);
+        let command = static_route_command(route, interfaces);
         let distance = lowest.entry(command).or_insert(route.distance);
         *distance = route.distance.min(*distance);
     }
@@ -178,10 +178,18 @@ fn static_route_stanzas(routes: &[StaticRoute]) -> Vec<Stanza> {
     lowest.into_iter().map(line).collect()
 }
 
-fn static_route_command(route: &StaticRoute) -> String {
+fn static_route_command(route: &StaticRoute, interfaces: &[PuntInterface]) -> String {
+    let is_in_subnet = |gateway: IpAddr, via: Giid| {
+        let named = interfaces.iter().filter(|it| it.giid == via);
+        let mut subnets = named.flat_map(|it| it.addresses.iter().chain(&it.next_hops));
+        subnets.any(|it| it.contains(&gateway))
+    };
     let target = match route.target {
         StaticTarget::Gateway { gateway, via } => match via {
-            Some(via) => format!("{gateway} {}", frr_device_name(via)),
+            Some(via) if is_in_subnet(gateway, via) => {
+                format!("{gateway} {}", frr_device_name(via))
+            }
+            Some(via) => format!("{gateway} {} onlink", frr_device_name(via)),
             None => gateway.to_string(),
         },
         StaticTarget::OnLink(via) => frr_device_name(via),

@@ -1,4 +1,4 @@
-//! Multicast routing state, without sockets or a clock.
+//! Multicast routing state and the mDNS relay, without sockets or a clock.
 //!
 //! ```text
 //!  reports ─► policy ─► memberships ─┬─► reports to the upstream interface, or to pimd
@@ -7,6 +7,7 @@
 //! ```
 
 mod channel;
+mod mdns;
 mod pim;
 mod plan;
 mod querier;
@@ -15,6 +16,7 @@ mod router;
 mod table;
 
 pub use channel::{Channel, is_routable};
+pub use mdns::{MdnsLink, MdnsRelay};
 pub use pim::{PimRoute, PimState};
 pub use plan::{Family, Link, LinkPlan, PimPlan, Plan, Service};
 pub use querier::{Membership, Querier};

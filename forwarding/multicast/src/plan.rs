@@ -14,7 +14,7 @@ use wire::IpPacket;
 use wire::membership::MessageBuilder;
 
 /// An address family.
-#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub enum Family {
     /// IPv4, with IGMP.
     V4,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use types::{DropReason, Instant};
-use wire::membership::{GroupRecord, ROBUSTNESS, RecordKind};
+use wire::membership::{GroupRecord, Query, ROBUSTNESS, RecordKind};
 
 use crate::channel::Channel;
 use crate::plan::LinkPlan;
@@ -49,6 +49,7 @@ impl Membership {
 struct OtherQuerier {
     address: IpAddr,
     interval: Duration,
+    robustness: u32,
     expires: Instant,
 }
 
@@ -77,22 +78,38 @@ impl Querier {
         }
     }
 
+    /// Handles the query of another router. If that router wins the election, this one adopts its settings and follows
+    /// its specific queries (RFC 3376 §4.1.6, §6.6.1).
     pub(crate) fn on_query(
         &mut self,
         plan: &LinkPlan,
         address: IpAddr,
-        interval: Option<Duration>,
+        query: &Query,
         now: Instant,
     ) {
-        if !address.is_unspecified() && address < plan.active_sender.ip {
-            let stated = interval.filter(|it| !it.is_zero());
-            let interval = stated.unwrap_or(DEFAULT_QUERY_INTERVAL);
-            let expires = now + interval * u32::from(ROBUSTNESS) + max_response_time(plan) / 2;
-            self.other = Some(OtherQuerier {
-                address,
-                interval,
-                expires,
-            });
+        if address.is_unspecified() || address >= plan.active_sender.ip {
+            return;
+        }
+        let stated = query.interval.filter(|it| !it.is_zero());
+        let interval = stated.unwrap_or(DEFAULT_QUERY_INTERVAL);
+        let robustness = u32::from(match query.robustness {
+            0 => ROBUSTNESS,
+            stated => stated,
+        });
+        self.other = Some(OtherQuerier {
+            address,
+            interval,
+            robustness,
+            expires: now + interval * robustness + max_response_time(plan) / 2,
+        });
+        let Some(group) = query.group.filter(|_| !query.keeps_timers) else {
+            return;
+        };
+        let expires = now + query.max_response.max(LAST_MEMBER_INTERVAL) * robustness;
+        let sources = query.sources.iter().copied().map(Some);
+        for source in sources.chain(query.sources.is_empty().then_some(None)) {
+            let member = self.members.entry(Channel { group, source });
+            member.and_modify(|it| it.expires = it.expires.min(expires));
         }
     }
 
@@ -112,6 +129,9 @@ impl Querier {
             RecordKind::IsExclude | RecordKind::ToExclude => {
                 channels = vec![Channel::any_source(record.group)];
             }
+            // The elected querier asks for remaining members, and its queries lower the timers.
+            RecordKind::ToInclude if self.other.is_some() => {}
+            RecordKind::Block if self.other.is_some() => return Ok(()),
             RecordKind::ToInclude => {
                 let group = Channel::range_of_group(record.group);
                 for (_, member) in self.members.range_mut(group) {
@@ -126,11 +146,11 @@ impl Querier {
                 return Ok(());
             }
         }
-        let (interval, response) = match self.other {
-            Some(other) => (other.interval, MAX_RESPONSE_TIME),
-            None => (plan.query_interval, max_response_time(plan)),
+        let lifetime = match self.other {
+            Some(other) => other.interval * other.robustness + MAX_RESPONSE_TIME,
+            None => plan.query_interval * u32::from(ROBUSTNESS) + max_response_time(plan),
         };
-        let member = Membership::new(reporter, now + interval * u32::from(ROBUSTNESS) + response);
+        let member = Membership::new(reporter, now + lifetime);
         let mut result = Ok(());
         for channel in channels {
             if self.members.len() < limit || self.members.contains_key(&channel) {

@@ -68,7 +68,8 @@ impl MembershipReporter {
     }
 
     pub(crate) fn on_query(&mut self, group: Option<IpAddr>, is_legacy: bool, now: Instant) {
-        if is_legacy {
+        // Only a general query shows the querier's version (RFC 3376 §7.2.1).
+        if is_legacy && group.is_none() {
             self.legacy_until = now + OLDER_QUERIER_TIMEOUT;
         }
         let due = now + RESPONSE_DELAY;

@@ -19,7 +19,9 @@ use crate::querier::{Membership, Querier};
 use crate::reporter::MembershipReporter;
 use crate::table::Table;
 
-const MAX_MEMBERS_PER_LINK: usize = 1024;
+/// The membership limits. Each leaves space for other hosts or interfaces under the next.
+const MAX_MEMBERS_PER_HOST: usize = 1024;
+const MAX_MEMBERS_PER_LINK: usize = 1536;
 const MAX_MEMBERS: usize = 4096;
 
 /// An action that the caller of the multicast [`Router::poll`] must perform.
@@ -120,14 +122,22 @@ impl Router {
         }
         let mut result = Ok(());
         match message {
-            Message::Query { group, interval } => {
+            Message::Query(query) => {
                 let (querier, upstream) = (self.queriers.entry(link), self.upstreams.entry(link));
-                querier.and_modify(|it| it.on_query(settings, host, *interval, now));
-                upstream.and_modify(|(_, it)| it.on_query(*group, interval.is_none(), now));
+                querier.and_modify(|it| it.on_query(settings, host, query, now));
+                upstream
+                    .and_modify(|(_, it)| it.on_query(query.group, query.interval.is_none(), now));
             }
             Message::Report(records) => {
+                let members = self
+                    .queriers
+                    .get(&link)
+                    .into_iter()
+                    .flat_map(|it| it.members.values());
+                let held = members.filter(|it| it.reporter == host).count();
+                let mut host_room = MAX_MEMBERS_PER_HOST.saturating_sub(held);
                 for record in records.iter().filter(|it| is_routable(it.group)) {
-                    result = result.and(self.apply_record(link, host, record, now));
+                    result = result.and(self.apply_record(link, host, record, &mut host_room, now));
                 }
             }
         }
@@ -139,6 +149,7 @@ impl Router {
         link: Link,
         host: IpAddr,
         record: &GroupRecord,
+        host_room: &mut usize,
         now: Instant,
     ) -> Result<(), DropReason> {
         let room =
@@ -158,9 +169,10 @@ impl Router {
             return Err(DropReason::Malformed);
         }
         let before = querier.members.len();
-        let limit = MAX_MEMBERS_PER_LINK.min(before + room);
+        let limit = MAX_MEMBERS_PER_LINK.min(before + room.min(*host_room));
         let result = querier.on_report_record(settings, host, record, limit, now);
         self.is_changed |= querier.members.len() != before;
+        *host_room -= querier.members.len() - before;
         result
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use session::policy::{Access, AccessRule, Scope};
 use types::{DropReason, Giid, Instant, MacAddr};
 use wire::membership::RecordKind::{self, Allow, Block, IsExclude, ToExclude, ToInclude};
-use wire::membership::{GroupRecord, Message, MessageBuilder};
+use wire::membership::{GroupRecord, Message, MessageBuilder, Query};
 
 use crate::{
     Channel, Family, LinkPlan, Output, PimPlan, PimRoute, PimState, Plan, Router, Service,
@@ -197,10 +197,10 @@ fn proxy_answers_queries_and_leaves_its_groups_when_unconfigured() {
             .receive(
                 WAN,
                 SOURCE,
-                &Message::Query {
+                &Message::Query(Query {
                     group,
-                    interval: None,
-                },
+                    ..Query::default()
+                }),
                 node.now,
             )
             .unwrap();
@@ -218,10 +218,10 @@ fn only_a_lower_address_wins_the_querier_election() {
         (Ipv4Addr::UNSPECIFIED.into(), 1),
     ] {
         let mut node = TestRouter::new(proxy_plan(), true);
-        let query = Message::Query {
-            group: None,
+        let query = Message::Query(Query {
             interval: Some(Duration::from_secs(10)),
-        };
+            ..Query::default()
+        });
         node.router.receive(LAN, other, &query, node.now).unwrap();
         assert_eq!(node.run_for_seconds(24).0, queries);
         assert_eq!(node.run_for_seconds(2).0, 1 - queries);
@@ -229,19 +229,83 @@ fn only_a_lower_address_wins_the_querier_election() {
 }
 
 #[test]
-fn interface_at_its_membership_limit_still_refreshes_existing_memberships() {
+fn membership_limits_leave_space_for_other_hosts_and_refresh_existing_memberships() {
     let mut node = TestRouter::new(proxy_plan(), true);
-    node.receive_report(10, Allow, &[SOURCE]).unwrap();
-    let many: Vec<_> = (0..1024_u16)
+    let many: Vec<_> = (0..4096_u16)
         .map(u16::to_be_bytes)
         .map(|[high, low]| IpAddr::from([198, 18, high, low]))
         .collect();
+    let limited = Err(DropReason::MulticastLimit);
+    assert_eq!(node.receive_report(11, Allow, &many), limited);
+    assert_eq!(node.run_for_seconds(5).1.len(), 2 * 1024);
+    assert_eq!(node.receive_report(10, Allow, &[SOURCE]), Ok(()));
+    assert_eq!(node.receive_report(12, Allow, &many[2048..]), limited);
     assert_eq!(
-        node.receive_report(11, Allow, &many),
-        Err(DropReason::MulticastLimit)
+        node.router.queriers()[&(LAN, Family::V4)].members.len(),
+        1536
     );
     assert_eq!(node.receive_report(10, Allow, &[SOURCE]), Ok(()));
-    assert_eq!(node.run_for_seconds(5).1.len(), 2 * 1024);
+}
+
+#[test]
+fn only_a_general_igmpv2_query_makes_the_proxy_fall_back() {
+    for (group, kind) in [(Some(GROUP), RecordKind::IsInclude), (None, IsExclude)] {
+        let mut node = TestRouter::new(proxy_plan(), true);
+        node.receive_report(10, Allow, &[SOURCE]).unwrap();
+        node.run_for_seconds(1);
+        let query = Message::Query(Query {
+            group,
+            ..Query::default()
+        });
+        node.router.receive(WAN, SOURCE, &query, node.now).unwrap();
+        assert_eq!(node.run_for_seconds(1).1, [kind]);
+    }
+}
+
+/// An `IGMPv3` query with a robustness of 3, an interval of 20 s and a response time of 1 s.
+fn receive_other_query(node: &mut TestRouter, group: [u8; 4], flag: u8, sources: &[u8]) {
+    let count = u8::try_from(sources.len() / 4).unwrap();
+    let bytes = [
+        &[0x11, 10, 0, 0][..],
+        &group,
+        &[flag | 3, 20, 0, count],
+        sources,
+    ]
+    .concat();
+    let query = Message::decode(&bytes).unwrap();
+    node.router
+        .receive(LAN, host_address(4), &query, node.now)
+        .unwrap();
+}
+
+#[test]
+fn a_non_querier_adopts_the_robustness_and_leaves_specific_queries_to_the_querier() {
+    let mut node = TestRouter::new(proxy_plan(), true);
+    receive_other_query(&mut node, [0; 4], 0, &[]);
+    node.receive_report(10, ToExclude, &[]).unwrap();
+    node.receive_report(11, ToInclude, &[]).unwrap();
+    assert_eq!(node.run_for_seconds(64).0, 0);
+    assert!(node.is_forwarding_after_seconds(5));
+    assert!(!node.is_forwarding_after_seconds(2));
+}
+
+#[test]
+fn a_non_querier_lowers_only_the_queried_timers() {
+    let (source, suppress) = ([203, 0, 113, 10].as_slice(), 8);
+    for (joined, flag, queried, ends) in [
+        ([].as_slice(), 0, [].as_slice(), true),
+        (&[], suppress, &[], false),
+        (&[], 0, source, false),
+        (&[SOURCE], 0, source, true),
+        (&[SOURCE], 0, &[], false),
+    ] {
+        let mut node = TestRouter::new(proxy_plan(), true);
+        let kind = if joined.is_empty() { ToExclude } else { Allow };
+        node.receive_report(10, kind, joined).unwrap();
+        receive_other_query(&mut node, [233, 252, 0, 1], flag, queried);
+        assert!(node.is_forwarding_after_seconds(3));
+        assert_eq!(node.is_forwarding_after_seconds(1), !ends);
+    }
 }
 
 #[test]

@@ -44,6 +44,7 @@ pub(crate) struct PortBitmap([u64; BITMAP_WORDS]);
 impl PortBitmap {
     pub(crate) const ALL_FREE: Self = Self([u64::MAX; BITMAP_WORDS]);
 
+    #[cfg(test)]
     pub(crate) fn is_free(&self, offset: u16) -> bool {
         let (word, bit) = word_index_and_mask(offset);
         self.0.get(word).is_some_and(|word| word & bit != 0)

@@ -36,7 +36,7 @@ impl Directory {
     #[inline]
     pub fn inside_endpoint(&self, protocol: Protocol, outside: Endpoint) -> Option<Endpoint> {
         let kind = PortSpaceKind::of(protocol)?;
-        let (block, offset) = PortBlock::containing(outside.port)?;
+        let (block, offset) = PortBlock::storing(outside.port);
         self.find(outside.ip)?.cell(kind, block, offset)?.read()
     }
 
@@ -73,7 +73,7 @@ pub(crate) struct AddressDirectory {
 
 impl AddressDirectory {
     pub(crate) fn new(hasher: &ahash::RandomState) -> Self {
-        let blocks = PortSpaceKind::COUNT * PortBlock::COUNT as usize;
+        let blocks = PortSpaceKind::COUNT * PortBlock::TABLE_LEN;
         Self {
             blocks: (0..blocks).map(|_| OnceLock::new()).collect(),
             shared_flows: SharedPortFlows::new(hasher),
@@ -82,9 +82,7 @@ impl AddressDirectory {
 
     /// Sets or clears the inside endpoint of `port`. Only the single writer may call this.
     pub(crate) fn write(&self, kind: PortSpaceKind, port: u16, inside: Option<Endpoint>) {
-        let Some((block, offset)) = PortBlock::containing(port) else {
-            return;
-        };
+        let (block, offset) = PortBlock::storing(port);
         let Some(cells) = self.blocks.get(block_index(kind, block)) else {
             return;
         };
@@ -103,7 +101,7 @@ impl AddressDirectory {
 }
 
 const fn block_index(kind: PortSpaceKind, block: PortBlock) -> usize {
-    kind.index() * PortBlock::COUNT as usize + block.index() as usize
+    kind.index() * PortBlock::TABLE_LEN + block.index() as usize
 }
 
 /// The inside endpoint of one outside port, protected like a seqlock.

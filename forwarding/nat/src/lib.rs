@@ -1,5 +1,6 @@
-//! Source NAT with endpoint-independent mappings (RFC 4787 REQ-1, RFC 5382 REQ-1, RFC 5508 REQ-1),
-//! allocated from the port blocks that the cluster has granted to this node.
+//! Source NAT with endpoint-independent mappings (RFC 4787 REQ-1, RFC 5382 REQ-1, RFC 5508 REQ-1).
+//! A session keeps its source port if that is free, and otherwise gets one from the port blocks that the cluster has
+//! granted to this node.
 //!
 //! The session table provides address- and port-dependent filtering (RFC 4787 REQ-8). Callers pass in the time.
 //!
@@ -18,6 +19,6 @@ mod random;
 mod shared_ports;
 
 pub use directory::Directory;
-pub use nat::{Mapping, Nat, Settings};
+pub use nat::{Mapping, Nat, Settings, SourcePort};
 pub use port_block::PortBlock;
 pub use port_space::ReserveOutcome;

@@ -54,6 +54,15 @@ pub struct Mapping {
     pub is_new: bool,
 }
 
+/// Whether a new mapping may keep the port of its inside endpoint.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum SourcePort {
+    /// The port is kept if it is free, whichever node holds its block.
+    Keep,
+    /// The port is always taken from this node's blocks.
+    Replace,
+}
+
 /// The NAT mappings of a node. The session processors share one instance, locked only when a session starts or ends.
 #[derive(Debug)]
 pub struct Nat {
@@ -150,13 +159,26 @@ impl Nat {
     }
 
     /// Maps `inside` to an endpoint on `external` for one more session; pair each `Ok` with a [`Nat::release`]. The
-    /// mapping is the same for all destinations.
+    /// mapping is the same for all destinations, and keeps the port of `inside` if that is free.
     pub fn map_endpoint(
         &mut self,
         protocol: Protocol,
         inside: Endpoint,
         external: IpAddr,
         now: Instant,
+    ) -> Result<Mapping, DropReason> {
+        self.map_endpoint_where(protocol, inside, external, now, SourcePort::Keep, |_| true)
+    }
+
+    /// Like [`Nat::map_endpoint`], but a new mapping gets only a port that `is_allowed` accepts.
+    pub fn map_endpoint_where(
+        &mut self,
+        protocol: Protocol,
+        inside: Endpoint,
+        external: IpAddr,
+        now: Instant,
+        source_port: SourcePort,
+        is_allowed: impl Fn(u16) -> bool,
     ) -> Result<Mapping, DropReason> {
         let kind = PortSpaceKind::of(protocol).ok_or(DropReason::UnsupportedProtocol)?;
         let address =
@@ -170,10 +192,21 @@ impl Nat {
         if let Some(port) = address.port_space(kind).join_mapping(inside) {
             return Ok(mapping(port, false));
         }
-        let mut port = address.port_space(kind).allocate(inside, &mut self.random);
+        let is_kept = source_port == SourcePort::Keep
+            && address.can_keep_port(protocol, inside, now, linger)
+            && is_allowed(inside.port);
+        let (space, random) = (address.port_space(kind), &mut self.random);
+        let mut port = if is_kept {
+            space.reserve(inside, inside.port);
+            Some(inside.port)
+        } else {
+            space.allocate(inside, random, &is_allowed)
+        };
         if port.is_none() {
             address.reclaim_expired_ports(kind, now, linger, RECLAIM_LIMIT_WHEN_EXHAUSTED);
-            port = address.port_space(kind).allocate(inside, &mut self.random);
+            port = address
+                .port_space(kind)
+                .allocate(inside, random, &is_allowed);
         }
         if let Some(port) = port {
             address.directory.write(kind, port, Some(inside));
@@ -194,8 +227,7 @@ impl Nat {
         outside: Endpoint,
         now: Instant,
     ) -> ReserveOutcome {
-        let kind =
-            PortSpaceKind::of(protocol).filter(|_| PortBlock::containing(outside.port).is_some());
+        let kind = PortSpaceKind::of(protocol).filter(|_| outside.port != 0);
         let Some((kind, address)) = kind.zip(find_address(&mut self.addresses, outside.ip)) else {
             return ReserveOutcome::Unmanaged;
         };
@@ -305,6 +337,21 @@ impl ExternalAddress {
             PortSpaceKind::Udp => udp,
             PortSpaceKind::Icmp => icmp,
         }
+    }
+
+    /// Whether the port of `inside` is free on this address: no other endpoint holds it, and no session shares it.
+    fn can_keep_port(
+        &mut self,
+        protocol: Protocol,
+        inside: Endpoint,
+        now: Instant,
+        linger: Duration,
+    ) -> bool {
+        PortSpaceKind::of(protocol).is_some_and(|kind| {
+            kind.is_keepable(inside.port)
+                && self.port_space(kind).is_own_port_free(inside, now, linger)
+                && !self.directory.shared_flows.uses_port(protocol, inside.port)
+        })
     }
 
     fn min_free_ports(&self) -> u32 {

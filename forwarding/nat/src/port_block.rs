@@ -2,8 +2,7 @@
 
 /// A block of 512 ports of an external address, starting at `1024 + 512 * index`.
 ///
-/// Well-known ports are in no block, because the gateway's own services use them. An inside port below 1024 is
-/// therefore translated to a higher one, which RFC 4787 REQ-3 permits.
+/// Well-known ports are never granted, so a session has one only if it keeps its source port.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct PortBlock(u16);
 
@@ -12,7 +11,9 @@ impl PortBlock {
     pub const COUNT: u16 = 126;
     /// The number of ports per block.
     pub const PORTS: u16 = 512;
-    const FIRST_PORT: u16 = 1024;
+    pub(crate) const FIRST_PORT: u16 = 1024;
+    /// The number of blocks in tables of ports. The last two hold the well-known ports.
+    pub(crate) const TABLE_LEN: usize = 128;
 
     /// The block with `index`; `None` unless that is less than [`PortBlock::COUNT`].
     pub const fn new(index: u16) -> Option<Self> {
@@ -39,6 +40,12 @@ impl PortBlock {
             Some(above) => Some((Self(above / Self::PORTS), above % Self::PORTS)),
             None => None,
         }
+    }
+
+    /// The block under which tables store `port`, and the port's offset in it.
+    pub(crate) const fn storing(port: u16) -> (Self, u16) {
+        let above = port.wrapping_sub(Self::FIRST_PORT);
+        (Self(above / Self::PORTS), above % Self::PORTS)
     }
 
     pub(crate) const fn mask_bit(self) -> u128 {

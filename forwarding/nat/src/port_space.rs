@@ -51,6 +51,8 @@ pub(crate) struct PortSpace {
 }
 
 const NOT_IN_LINGER_QUEUE: bool = false;
+/// The number of free ports that an allocation offers to the caller's filter before it gives up.
+const MAX_FREE_PORT_DRAWS: usize = 32;
 
 impl PortSpace {
     pub(crate) fn new(hasher: ahash::RandomState) -> Self {
@@ -144,16 +146,34 @@ impl PortSpace {
         Some(port)
     }
 
-    /// Allocates a free port for `inside` from the granted blocks. As RFC 4787 prefers, it tries the same port, then
-    /// one of the same parity, then any. The search starts at a random position.
-    pub(crate) fn allocate(&mut self, inside: Endpoint, random: &mut Random) -> Option<u16> {
-        let port = self.choose_free_port(inside.port, random)?;
+    /// Whether no other endpoint holds the port of `inside`, or has held it within the linger time.
+    pub(crate) fn is_own_port_free(
+        &self,
+        inside: Endpoint,
+        now: Instant,
+        linger: Duration,
+    ) -> bool {
+        self.holders.get(inside.port).is_none_or(|it| {
+            it.inside == inside || it.sessions == 0 && it.idle_since + linger <= now
+        })
+    }
+
+    /// Allocates a random free port of the granted blocks for `inside`, of the same parity if possible (RFC 4787 REQ-4).
+    pub(crate) fn allocate(
+        &mut self,
+        inside: Endpoint,
+        random: &mut Random,
+        is_allowed: impl Fn(u16) -> bool,
+    ) -> Option<u16> {
+        let port = core::iter::from_fn(|| self.choose_free_port(Parity::of(inside.port), random))
+            .take(MAX_FREE_PORT_DRAWS)
+            .find(|port| is_allowed(*port))?;
         self.occupy_port(port, inside, NOT_IN_LINGER_QUEUE);
         self.set_port(inside, port);
         Some(port)
     }
 
-    /// Assigns a replicated session's port to `inside`, whether or not its block is granted to this node.
+    /// Assigns a kept or replicated port to `inside`, whether or not its block is granted to this node.
     pub(crate) fn reserve(&mut self, inside: Endpoint, port: u16) -> ReserveOutcome {
         let mut queued = NOT_IN_LINGER_QUEUE;
         let shared = match self.holders.get_mut(port) {
@@ -287,14 +307,7 @@ impl PortSpace {
         self.holders.inside_endpoint(port)
     }
 
-    fn choose_free_port(&self, wanted: u16, random: &mut Random) -> Option<u16> {
-        if let Some((block, offset)) = PortBlock::containing(wanted)
-            && self.grants.has(block)
-            && self.holders.bitmap(block).is_free(offset)
-        {
-            return Some(wanted);
-        }
-        let parity = Parity::of(wanted);
+    fn choose_free_port(&self, parity: Parity, random: &mut Random) -> Option<u16> {
         [parity, parity.opposite()].into_iter().find_map(|parity| {
             let block = self.grants.choose_free_block(parity, random)?;
             let free = self.holders.bitmap(block);

@@ -57,6 +57,7 @@ impl SharedPortFlows {
 
     pub(crate) fn uses_port(&self, protocol: Protocol, port: u16) -> bool {
         self.stripe(port)
+            .filter(|_| !self.is_empty())
             .and_then(|it| it.read().ok())
             .is_some_and(|it| it.flows_per_port.contains_key(&(protocol, port)))
     }

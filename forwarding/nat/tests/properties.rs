@@ -1,7 +1,7 @@
 //! Property tests of NAT against a simple model.
 //!
-//! Mappings are one-to-one and independent of the destination. Ports come only from granted blocks
-//! and are not reused early.
+//! Mappings are one-to-one and independent of the destination. Ports are kept or come from granted
+//! blocks, and are not reused early.
 
 #![expect(
     clippy::unwrap_used,
@@ -162,8 +162,18 @@ fn map_and_check(
     let outside = mapping.outside;
     prop_assert_eq!(outside.ip, EXTERNAL_ADDRESS);
     if before.is_empty() {
+        let own = Endpoint::new(EXTERNAL_ADDRESS, inside.port);
+        let ended = model.ended.get(&(protocol, own));
+        let is_free = model.holder(protocol, own).is_none()
+            && ended.is_none_or(|(_, at)| *at + LINGER_TIME <= now)
+            && (protocol != Protocol::ICMP || own.port >= 1024);
         prop_assert!(
-            model.is_granted(outside.port),
+            !(is_free && mapping.is_new) || outside == own,
+            "{} is free",
+            own
+        );
+        prop_assert!(
+            outside == own || model.is_granted(outside.port),
             "{} was not granted",
             outside
         );
@@ -206,7 +216,6 @@ fn reserve_and_check(
     } = session;
     let reserved = nat.reserve(protocol, inside, outside, now);
     match model.holder(protocol, outside) {
-        _ if outside.port < 1024 => prop_assert_eq!(reserved, ReserveOutcome::Unmanaged),
         Some(holder) if holder != inside => {
             prop_assert_eq!(reserved, ReserveOutcome::Conflict { holder });
             // Releasing a refused reservation does not affect the holder.

@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use nat::{Nat, PortBlock, ReserveOutcome, Settings};
+use nat::{Nat, PortBlock, ReserveOutcome, Settings, SourcePort};
 use types::{DropReason, Endpoint, Instant, Protocol};
 
 const NOW: Instant = Instant::START;
@@ -65,22 +65,34 @@ fn source_port_is_preserved_unless_another_host_holds_it() {
     assert_ne!(outside(&mut nat, 2), 1100);
 }
 
-/// RFC 4787 REQ-3a: a well-known inside port may be mapped outside its range; other ports stay in theirs.
 #[test]
-fn well_known_source_ports_map_to_granted_ports_above_1023() {
+fn free_source_port_is_kept_in_any_block_and_a_taken_one_is_replaced_from_the_granted_blocks() {
     let mut nat = nat_with_blocks(&[3]);
-    let mapping = nat
-        .map_endpoint(
-            Protocol::UDP,
-            inside_endpoint(1, 53),
-            external_address(),
-            NOW,
-        )
-        .unwrap();
-    assert_eq!(
-        PortBlock::containing(mapping.outside.port).unwrap().0,
-        PortBlock::new(3).unwrap()
-    );
+    for port in [1, 500, 1_023, 1_024, 5_060, 65_535] {
+        assert_eq!(outside_port(&mut nat, 1, port, SourcePort::Keep, NOW), port);
+        let outside = Endpoint::new(external_address(), port);
+        let holder = nat.directory().inside_endpoint(Protocol::UDP, outside);
+        assert_eq!(holder, Some(inside_endpoint(1, port)));
+        let replaced = outside_port(&mut nat, 2, port, SourcePort::Keep, NOW);
+        assert_eq!(PortBlock::containing(replaced).unwrap().0, port_block(3));
+    }
+}
+
+/// Many ports expire at once here, so that the wanted one is still in the queue when it is asked for.
+#[test]
+fn kept_port_returns_to_its_host_at_once_and_to_others_after_the_linger_time() {
+    let mut nat = nat_with_blocks(&[0]);
+    for port in 20_000..21_000 {
+        outside_port(&mut nat, 1, port, SourcePort::Keep, NOW);
+        let outside = Endpoint::new(external_address(), port);
+        nat.release(Protocol::UDP, inside_endpoint(1, port), outside, NOW);
+    }
+    let mut is_kept = |host, port, second| {
+        outside_port(&mut nat, host, port, SourcePort::Keep, at_second(second)) == port
+    };
+    assert!(is_kept(1, 20_997, 1));
+    assert!(!is_kept(2, 20_998, 4));
+    assert!(is_kept(2, 20_999, 5));
 }
 
 /// RFC 4787 REQ-4: port parity is preserved, for RTP and RTCP.
@@ -88,30 +100,14 @@ fn well_known_source_ports_map_to_granted_ports_above_1023() {
 fn port_parity_is_preserved_while_such_ports_are_free() {
     let mut nat = nat_with_blocks(&[0]);
     for port in 20_000..20_512 {
-        let mapping = nat
-            .map_endpoint(
-                Protocol::UDP,
-                inside_endpoint(1, port),
-                external_address(),
-                NOW,
-            )
-            .unwrap();
-        assert_eq!(mapping.outside.port % 2, port % 2);
+        let outside = outside_port(&mut nat, 1, port, SourcePort::Replace, NOW);
+        assert_eq!(outside % 2, port % 2);
     }
     assert_eq!(nat.free_ports(external_address()), 0);
 
     let mut nat = nat_with_blocks(&[0]);
-    let even = (0..512).map(|at| {
-        nat.map_endpoint(
-            Protocol::UDP,
-            inside_endpoint(1, 20_000 + 2 * at),
-            external_address(),
-            NOW,
-        )
-        .unwrap()
-        .outside
-        .port
-    });
+    let even =
+        (0..512).map(|at| outside_port(&mut nat, 1, 20_000 + 2 * at, SourcePort::Replace, NOW));
     assert_eq!(
         even.collect::<HashSet<_>>().len(),
         512,
@@ -182,17 +178,7 @@ fn allocated_ports_are_spread_over_blocks_and_depend_on_the_seed() {
         for index in 0..PortBlock::COUNT {
             nat.grant_block(external_address(), port_block(index));
         }
-        let mut outside = |port| {
-            nat.map_endpoint(
-                Protocol::UDP,
-                inside_endpoint(1, port),
-                external_address(),
-                NOW,
-            )
-            .unwrap()
-            .outside
-            .port
-        };
+        let mut outside = |port| outside_port(&mut nat, 1, port, SourcePort::Replace, NOW);
         (0..100).map(&mut outside).collect::<Vec<_>>()
     };
     let first = ports(1);
@@ -213,7 +199,7 @@ fn lingering_port_is_reusable_only_by_its_previous_inside_endpoint() {
     let mut nat = nat_with_blocks(&[0]);
     let all: Vec<_> = (0..512)
         .map(|at| {
-            let host = inside_endpoint(1, 30_000 + at);
+            let host = inside_endpoint(1, 1_024 + at);
             (
                 host,
                 nat.map_endpoint(Protocol::TCP, host, external_address(), NOW)
@@ -222,7 +208,7 @@ fn lingering_port_is_reusable_only_by_its_previous_inside_endpoint() {
             )
         })
         .collect();
-    let other = inside_endpoint(2, 1);
+    let other = inside_endpoint(2, 1_024);
     let refused = nat.map_endpoint(Protocol::TCP, other, external_address(), NOW);
     assert_eq!(refused, Err(DropReason::NatExhausted));
 
@@ -352,7 +338,7 @@ fn allocation_skips_reserved_ports_in_a_newly_granted_block() {
     let last = nat
         .map_endpoint(
             Protocol::TCP,
-            inside_endpoint(2, 2),
+            inside_endpoint(2, 1024),
             external_address(),
             NOW,
         )
@@ -414,7 +400,7 @@ fn blocks_are_not_revoked_while_they_hold_the_last_free_ports() {
     // Each mapping preserves its port, so this fills the first block.
     assert!((1024..1536).all(|port| open(&mut nat, port).is_ok()));
     assert!(!nat.try_revoke_blocks(external_address(), &taken));
-    assert!(open(&mut nat, 5000).is_ok());
+    assert!(open(&mut nat, 1536).is_ok());
     nat.grant_block(external_address(), port_block(2));
     assert!(nat.try_revoke_blocks(external_address(), &taken));
     assert!(!nat.is_granted(external_address(), port_block(1)));
@@ -463,6 +449,12 @@ fn set_addresses_keeps_the_mappings_of_remaining_addresses() {
         None
     );
     assert_eq!(nat.free_ports(external_address()), 0);
+}
+
+fn outside_port(nat: &mut Nat, host: u8, port: u16, choice: SourcePort, now: Instant) -> u16 {
+    let (inside, external) = (inside_endpoint(host, port), external_address());
+    let mapping = nat.map_endpoint_where(Protocol::UDP, inside, external, now, choice, |_| true);
+    mapping.unwrap().outside.port
 }
 
 fn nat_with_blocks(blocks: &[u16]) -> Nat {

@@ -19,6 +19,8 @@ pub struct Settings {
 impl Settings {
     /// The default capacity: enough for a full /20 subnet.
     pub const MAX_ENTRIES: usize = 4096;
+    /// The number of neighbours that a cache of the default capacity resolves at once.
+    pub const MAX_INCOMPLETE: usize = Self::MAX_ENTRIES / crate::machine::INCOMPLETE_LIMIT_DIVISOR;
 }
 
 /// The default timers of RFC 4861 §10.

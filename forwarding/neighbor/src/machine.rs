@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use types::{Giid, Instant, MacAddr, NeighborRecord};
+use types::{Giid, Instant, LimitHits, MacAddr, NeighborRecord, Resource};
 
 use crate::entry::{Entry, Key, State};
 use crate::event::{Action, Event, MessageKind, Settings};
@@ -17,7 +17,9 @@ const MAX_MULTICAST_SOLICIT: u8 = 3;
 /// the neighbour has moved.
 const MAX_UNICAST_SOLICIT: u8 = 3;
 /// At most one in this many entries may be incomplete, so that a subnet scan cannot evict real neighbours.
-const INCOMPLETE_LIMIT_DIVISOR: usize = 4;
+pub(crate) const INCOMPLETE_LIMIT_DIVISOR: usize = 4;
+/// In a full table, a MAC address with more than one in this many entries loses its own first.
+const MAC_SHARE_DIVISOR: usize = 4;
 
 /// The neighbour cache of all interfaces, as a state machine without I/O.
 #[derive(Debug)]
@@ -25,6 +27,7 @@ pub struct NeighborCache {
     settings: Settings,
     subnets: BTreeMap<Giid, Vec<IpNet>>,
     entries: EntryTable,
+    limit_hits: LimitHits,
 }
 
 impl NeighborCache {
@@ -34,7 +37,24 @@ impl NeighborCache {
             settings,
             subnets: BTreeMap::new(),
             entries: EntryTable::default(),
+            limit_hits: LimitHits::default(),
         }
+    }
+
+    /// Makes the cache report the hosts that fill it to `limit_hits`.
+    #[must_use]
+    pub fn reporting_to(self, limit_hits: LimitHits) -> Self {
+        Self { limit_hits, ..self }
+    }
+
+    /// Whether the cache is full, and `mac` has more than its share of the entries.
+    pub fn is_crowded_by(&self, mac: MacAddr) -> bool {
+        self.len() >= self.settings.max_entries
+            && self.entries.count_with_mac(mac) > self.mac_share()
+    }
+
+    const fn mac_share(&self) -> usize {
+        self.settings.max_entries / MAC_SHARE_DIVISOR
     }
 
     /// Sets the subnets of an interface. A sender outside them is not learned from its requests.
@@ -129,7 +149,7 @@ impl NeighborCache {
         if !can_be_neighbor(ip) || self.entries.incomplete_count() >= limit {
             return vec![Action::Unreachable { interface, ip }];
         }
-        let Some(mut actions) = self.evict_if_full(true) else {
+        let Some(mut actions) = self.evict_if_full(true, now) else {
             return vec![Action::Unreachable { interface, ip }];
         };
         let entry = Entry::new(State::Incomplete { attempts: 1 }, true, now);
@@ -242,7 +262,7 @@ impl NeighborCache {
     }
 
     fn insert_stale(&mut self, key: Key, mac: MacAddr, needed: bool, now: Instant) -> Vec<Action> {
-        let Some(mut actions) = self.evict_if_full(needed) else {
+        let Some(mut actions) = self.evict_if_full(needed, now) else {
             return Vec::new();
         };
         let entry = Entry::new(State::Stale(mac), needed, now);
@@ -301,11 +321,17 @@ impl NeighborCache {
     }
 
     /// Evicts an entry if the table is full, and returns the resulting `Forget` action; `None` if none may be evicted.
-    fn evict_if_full(&mut self, needed: bool) -> Option<Vec<Action>> {
+    fn evict_if_full(&mut self, needed: bool, now: Instant) -> Option<Vec<Action>> {
         if self.entries.len() < self.settings.max_entries {
             return Some(Vec::new());
         }
-        let key = self.entries.eviction_candidate(needed)?;
+        let key = self.entries.eviction_candidate(needed, self.mac_share())?;
+        if let Some(mac) = self
+            .lookup(key.0, key.1)
+            .filter(|it| self.is_crowded_by(*it))
+        {
+            self.limit_hits.record(Resource::NeighborTable, mac, now);
+        }
         self.entries.remove(key);
         let (interface, ip) = key;
         Some(vec![Action::Forget { interface, ip }])

@@ -409,6 +409,25 @@ fn subnet_scan_cannot_fill_the_table_with_incomplete_entries() {
     assert_eq!(lab.mac_of_host(200), Some(MAC_A));
 }
 
+#[test]
+fn a_host_with_many_addresses_evicts_only_its_own_entries() {
+    let (mut lab, hits) = (CacheFixture::with_capacity(8), types::LimitHits::default());
+    lab.neighbors = lab.neighbors.reporting_to(hits.clone());
+    lab.handle_at_ms(0, installed_event(200, MAC_A));
+    for host in 1..=100 {
+        lab.handle_at_ms(host.into(), needed_event(host));
+        lab.handle_at_ms(host.into(), received_event(host, MAC_B, MessageKind::Reply));
+    }
+    assert_eq!(lab.mac_of_host(200), Some(MAC_A));
+    assert!(lab.neighbors.is_crowded_by(MAC_B) && !lab.neighbors.is_crowded_by(MAC_A));
+    let named: Vec<_> = hits
+        .recent(Instant::START)
+        .iter()
+        .map(|it| it.host)
+        .collect();
+    assert_eq!(named, [types::Host::Mac(MAC_B)]);
+}
+
 struct CacheFixture {
     neighbors: NeighborCache,
 }

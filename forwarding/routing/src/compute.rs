@@ -32,7 +32,7 @@ pub struct UnresolvedRoute {
 /// Why a static route is not in the FIB.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum UnresolvedReason {
-    /// The gateway is in no connected subnet (of the interface, when one is named).
+    /// The gateway is in no connected subnet, or the named interface has no address of its family.
     #[error("no interface is connected to gateway {0}")]
     GatewayNotConnected(IpAddr),
     /// The route and its gateway belong to different address families.
@@ -101,7 +101,7 @@ fn resolve_static_route(
                 return Err(UnresolvedReason::OtherFamily(gateway));
             }
             let interface = match via {
-                Some(giid) => interface_if_on_link(find_interface(interfaces, giid)?, gateway),
+                Some(giid) => interface_if_addressed(find_interface(interfaces, giid)?, gateway),
                 None if is_link_local(gateway) => {
                     return Err(UnresolvedReason::AmbiguousLinkLocal(gateway));
                 }
@@ -122,10 +122,11 @@ fn find_interface(
     found.ok_or(UnresolvedReason::NoInterface(giid))
 }
 
-fn interface_if_on_link(interface: &ConnectedInterface, gateway: IpAddr) -> Option<Giid> {
-    let connected = interface.subnets.iter().any(|net| net.contains(&gateway));
-    // A link-local address needs no connected subnet, because every link has that prefix (RFC 4291 §2.5.6).
-    (connected || is_link_local(gateway)).then_some(interface.interface)
+/// The ID of `interface`, if it has an address from which to resolve `gateway`. The subnet need not contain the gateway.
+fn interface_if_addressed(interface: &ConnectedInterface, gateway: IpAddr) -> Option<Giid> {
+    let mut subnets = interface.subnets.iter();
+    let has_family = subnets.any(|net| net.addr().is_ipv4() == gateway.is_ipv4());
+    has_family.then_some(interface.interface)
 }
 
 /// The interface with the most specific subnet that contains `gateway`. Ties go to the lowest ID, so that the

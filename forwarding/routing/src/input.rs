@@ -28,11 +28,11 @@ pub struct StaticRoute {
 /// The next hop or action of a static route.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum StaticTarget {
-    /// Forward to a gateway in a connected subnet.
+    /// Forward to a gateway on a connected link.
     Gateway {
         /// The gateway's address.
         gateway: IpAddr,
-        /// The egress interface; `None` selects the one connected to the gateway. Required for a link-local gateway.
+        /// The interface on whose link the gateway is; `None` selects the one whose subnet contains it.
         via: Option<Giid>,
     },
     /// Forward directly to the destination on this interface.
@@ -50,6 +50,8 @@ pub struct DependentRoute {
     pub distance: u8,
     /// The gateway, which may be on link or behind another router.
     pub gateway: IpAddr,
+    /// The interface of a gateway that is on its link but in none of its subnets; `None` resolves it by other routes.
+    pub via: Option<Giid>,
     /// Whether the gateway is tracked and does not reply.
     pub is_gateway_down: bool,
 }
@@ -61,7 +63,7 @@ impl From<DependentRoute> for StaticRoute {
             distance: route.distance,
             target: StaticTarget::Gateway {
                 gateway: route.gateway,
-                via: None,
+                via: route.via,
             },
         }
     }

@@ -22,7 +22,8 @@ pub fn add_dependent_routes(
     let mut left = routes.to_vec();
     while !left.is_empty() {
         let needs = |route: &DependentRoute, other: &DependentRoute| {
-            other.prefix != route.prefix
+            route.via.is_none()
+                && other.prefix != route.prefix
                 && other.prefix.prefix_len() > 0
                 && other.prefix.contains(&route.gateway)
         };
@@ -41,6 +42,9 @@ fn resolve_dependent_route(
 ) -> Result<Target, UnresolvedReason> {
     if route.is_gateway_down {
         return Err(UnresolvedReason::GatewayUnresponsive(route.gateway));
+    }
+    if let Some(interface) = route.via {
+        return Ok(Target::single_hop(interface, Some(route.gateway)));
     }
     let covering = configured.lookup_in_union(learnt, route.gateway);
     let covering = covering.filter(|covering| {

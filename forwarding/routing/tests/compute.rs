@@ -149,10 +149,6 @@ fn unresolvable_static_routes_are_reported_with_their_reason() {
             UnresolvedReason::AmbiguousLinkLocal(link_local),
         ),
         (
-            static_route("0.0.0.0/0", named(lan_gateway, WAN)),
-            UnresolvedReason::GatewayNotConnected(lan_gateway),
-        ),
-        (
             static_route("0.0.0.0/0", named(lan_gateway, Giid(9))),
             UnresolvedReason::NoInterface(Giid(9)),
         ),
@@ -170,6 +166,25 @@ fn unresolvable_static_routes_are_reported_with_their_reason() {
     assert_eq!(
         lookup_next_hop(&computed, "2001:db8:ffff::1"),
         Some((WAN, "fe80::1".into()))
+    );
+}
+
+#[test]
+fn named_interface_takes_a_gateway_outside_its_subnets_while_it_has_an_address() {
+    let (gateway, via) = ("198.18.0.1".parse().unwrap(), Some(WAN));
+    let routes = [static_route(
+        "0.0.0.0/0",
+        StaticTarget::Gateway { gateway, via },
+    )];
+    let mut interfaces = lan_and_wan_interfaces();
+    assert_eq!(
+        lookup_next_hop(&compute(&interfaces, &routes), "203.0.113.1"),
+        Some((WAN, "198.18.0.1".into()))
+    );
+    interfaces[1].subnets.retain(|it| it.addr().is_ipv6());
+    assert_eq!(
+        unresolved_reasons(&compute(&interfaces, &routes)),
+        [UnresolvedReason::GatewayNotConnected(gateway)]
     );
 }
 

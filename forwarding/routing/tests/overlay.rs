@@ -58,6 +58,16 @@ fn tracked_route_is_withdrawn_while_its_gateway_is_down() {
     );
 }
 
+#[test]
+fn tracked_route_with_an_interface_needs_no_route_to_its_gateway() {
+    let mut route = dependent_route("::/0", "fe80::1");
+    route.via = Some(Giid(2));
+    let gateway = |route| lookup_gateway(&resolve_over_learnt(&[], &[route]), "2001:db8:9::1");
+    assert_eq!(gateway(route), Some("fe80::1".into()));
+    route.is_gateway_down = true;
+    assert_eq!(gateway(route), None);
+}
+
 fn resolve_over_learnt(learnt: &[(&str, &str)], routes: &[DependentRoute]) -> ComputedRoutes {
     let (mut configured, mut fib) = (Fib::default(), Fib::default());
     let on_link = Path::new(Origin::Connected, 0, Target::single_hop(Giid(2), None));
@@ -74,6 +84,7 @@ fn dependent_route(prefix: &str, gateway: &str) -> DependentRoute {
         prefix: prefix.parse().unwrap(),
         distance: 1,
         gateway: gateway.parse().unwrap(),
+        via: None,
         is_gateway_down: false,
     }
 }

@@ -166,6 +166,7 @@ impl FragmentTracker {
         if self.datagrams.len() < self.limits.max_datagrams || self.datagrams.contains_key(key) {
             return true;
         }
+        self.requeue_unfinished(now);
         let is_done = |it: &TrackedDatagram| {
             it.flow.is_some() && it.deadline + FRAGMENT_ARRIVAL_WINDOW <= now + self.limits.lifetime
         };
@@ -173,6 +174,26 @@ impl FragmentTracker {
         let oldest = searched.position(|(_, key)| self.datagrams.get(key).is_some_and(is_done));
         let removed = oldest.and_then(|index| self.deadlines.remove(index));
         removed.is_some_and(|(_, key)| self.datagrams.remove(&key).is_some())
+    }
+
+    /// Moves waiting and reused datagrams from the front of the queue to its back, so that one sender's cannot hide all
+    /// evictable ones. A waiting datagram may then expire up to one lifetime late.
+    fn requeue_unfinished(&mut self, now: Instant) {
+        for _ in 0..self.deadlines.len() {
+            let front = self.deadlines.front().and_then(|&(queued, key)| {
+                let it = self.datagrams.get(&key)?;
+                let is_waiting = it.flow.is_none() && now < queued;
+                (is_waiting || it.deadline > queued).then_some((it.deadline, key))
+            });
+            let Some(unfinished) = front else { return };
+            self.deadlines.pop_front();
+            self.deadlines.push_back(unfinished);
+        }
+    }
+
+    /// Whether the datagram `key` is tracked.
+    pub fn contains(&self, key: &FragmentKey) -> bool {
+        self.datagrams.contains_key(key)
     }
 
     /// Removes expired datagrams. Calls `abandoned` for each whose first fragment never arrived; the caller drops its
@@ -363,6 +384,22 @@ mod tests {
             "UDP's header is 8 bytes"
         );
         assert_eq!(fragments.header_overlaps(), 3);
+    }
+
+    #[test]
+    fn waiting_datagrams_do_not_hide_evictable_ones() {
+        let mut fragments = tracker_with_capacity(200);
+        for id in 0..100 {
+            fragments.on_later_fragment(fragment_key(id), 1480, at_second(0));
+        }
+        for id in 100..300 {
+            let now = at_second((id / 100).into());
+            let tracked = fragments.on_first_fragment(fragment_key(id), udp_flow(10), now);
+            assert_eq!(tracked, FirstFragmentResult::Tracked);
+        }
+        let mut abandoned = 0;
+        fragments.expire(at_second(40), |_| abandoned += 1);
+        assert_eq!((abandoned, fragments.len()), (100, 0));
     }
 
     fn tracker_with_capacity(max_datagrams: usize) -> FragmentTracker {

@@ -12,6 +12,7 @@ mod firewall;
 mod flow_match;
 mod input;
 mod nat_rules;
+mod ordered_nat;
 mod ranges;
 mod rate_limit;
 mod routes;
@@ -34,6 +35,9 @@ pub use input::{
     SessionTypeInput, TenantInput, Timeouts, Transport, TransportEnforcement,
 };
 pub use nat_rules::{InterfaceRules, NatPool, NatRules, PoolEntry, StaticMapping, addresses_of};
+pub use ordered_nat::{
+    NatRule, NatRuleList, PortMode, RedirectAction, SourceAction, SourceAddress,
+};
 pub use ranges::{
     IPV4_KEY_RANGE, Range, RangeSet, address_from_key, address_key, address_ranges, prefix_ranges,
     protocol_key_range, transport_key,
@@ -55,6 +59,8 @@ const PORTLESS_TIMEOUTS: Timeouts = Timeouts {
 /// The service name of sessions that a firewall rule allows but that use no configured service. It cannot collide with
 /// a configured name, which has no brackets.
 static FIREWALL_SERVICE: LazyLock<Name> = LazyLock::new(|| "<firewall>".into());
+/// The service name of sessions that a NAT rule redirects to the router.
+static REDIRECT_SERVICE: LazyLock<Name> = LazyLock::new(|| "<redirect>".into());
 
 /// The tenant and the service of a flow.
 #[derive(Clone, Copy, Debug)]
@@ -124,6 +130,8 @@ pub struct Policy {
     session_types: Vec<SessionTypeInput>,
     defaults: DefaultTimeouts,
     nat: NatRules,
+    source_rules: NatRuleList<SourceAction>,
+    redirects: NatRuleList<RedirectAction>,
     firewall: Firewall,
 }
 
@@ -136,6 +144,8 @@ impl Policy {
             session_types: input.session_types,
             defaults: input.default_timeouts,
             nat: NatRules::default(),
+            source_rules: NatRuleList::default(),
+            redirects: NatRuleList::default(),
             firewall: Firewall::default(),
         }
     }
@@ -144,6 +154,30 @@ impl Policy {
     #[must_use]
     pub fn with_nat(self, nat: NatRules) -> Self {
         Self { nat, ..self }
+    }
+
+    /// Adds the ordered NAT rules, each list in order of evaluation.
+    #[must_use]
+    pub fn with_ordered_nat(
+        self,
+        source_rules: Vec<NatRule<SourceAction>>,
+        redirects: Vec<NatRule<RedirectAction>>,
+    ) -> Self {
+        Self {
+            source_rules: NatRuleList::new(source_rules),
+            redirects: NatRuleList::new(redirects),
+            ..self
+        }
+    }
+
+    /// The `no-nat` and `source-nat` rules.
+    pub const fn source_rules(&self) -> &NatRuleList<SourceAction> {
+        &self.source_rules
+    }
+
+    /// The `redirect` rules.
+    pub const fn redirects(&self) -> &NatRuleList<RedirectAction> {
+        &self.redirects
     }
 
     /// Adds the ordered firewall rules.
@@ -184,6 +218,41 @@ impl Policy {
     pub fn is_port_reserved(&self, protocol: Protocol, public: types::Endpoint) -> bool {
         let width = self.services.port_forward_range_width(protocol, public);
         width.is_some_and(|width| width < u16::MAX - 1)
+    }
+
+    /// The port of the address `public` that is forwarded to `target`, and from which `target` therefore sends. Of
+    /// several, the target's own port comes first, and then the lowest.
+    pub fn forwarded_port(
+        &self,
+        protocol: Protocol,
+        target: types::Endpoint,
+        public: IpAddr,
+    ) -> Option<u16> {
+        self.services.forwarded_port(protocol, target, public)
+    }
+
+    /// The verdict for `flow`, which `rule` has redirected to the router. Only a firewall rule refuses it here; the
+    /// router's service decides the rest for each packet.
+    pub fn authorize_redirect<'a>(
+        &'a self,
+        rule: &'a NatRule<RedirectAction>,
+        flow: &Flow<'a>,
+    ) -> Result<Verdict<'a>, Refusal<'a>> {
+        let firewall_rule = self.firewall.first_match(flow);
+        if let Some(reason) = firewall_rule.and_then(|it| it.action.drop_reason()) {
+            let rule = firewall_rule;
+            return Err(Refusal { reason, rule });
+        }
+        Ok(Verdict {
+            service: &REDIRECT_SERVICE,
+            tenant: flow.tenant,
+            rule: &rule.label,
+            firewall_rule: None,
+            source_nat: false,
+            route: &Route::Fib,
+            timeouts: self.timeouts(flow.key.protocol, flow.key.dst.port),
+            enforcement: TransportEnforcement::default(),
+        })
     }
 
     /// Finds the tenant and the service of a first packet.
@@ -282,7 +351,7 @@ impl Policy {
     }
 
     /// The idle timeouts of the narrowest session-type that covers the transport, or else the protocol's defaults.
-    fn timeouts(&self, protocol: Protocol, port: u16) -> Timeouts {
+    pub fn timeouts(&self, protocol: Protocol, port: u16) -> Timeouts {
         let by_type = self
             .session_types
             .iter()

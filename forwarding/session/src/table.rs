@@ -210,10 +210,22 @@ impl SessionTable {
         bytes: usize,
         now: Instant,
     ) -> SessionTransitions {
+        self.record_packets(hit, segment, TrafficCounts::single_packet(bytes), now)
+    }
+
+    /// Like [`Self::record_packet`], for a frame that may stand for several packets.
+    #[inline]
+    pub fn record_packets(
+        &mut self,
+        hit: SessionMatch,
+        segment: Option<SegmentKind>,
+        volume: TrafficCounts,
+        now: Instant,
+    ) -> SessionTransitions {
         let Some(session) = self.sessions.get_mut(hit.slot.0) else {
             return SessionTransitions::default();
         };
-        session.add_traffic(hit.direction, TrafficCounts::single_packet(bytes), now);
+        session.add_traffic(hit.direction, volume, now);
         let before = session.connection_state();
         session.track_state(hit.direction, segment);
         let after = session.connection_state();

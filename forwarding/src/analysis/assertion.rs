@@ -14,7 +14,7 @@ use super::target::DeliveryTarget;
 pub enum Expectation {
     /// No path delivers a flow whose original or translated destination matches.
     Never,
-    /// Every path delivers each flow whose original destination matches.
+    /// Every path delivers each flow whose original destination matches, and none is redirected to the router.
     Always,
 }
 
@@ -76,7 +76,17 @@ impl Analysis {
                 sender,
                 (conditions, DeliveryTarget::UNTRANSLATED),
             );
-            if expectation == Expectation::Never && target != DeliveryTarget::UNTRANSLATED {
+            // A redirected flow reaches the router, and never the destination that it names.
+            let is_redirected = matches!(target, DeliveryTarget::Redirected(..));
+            if is_redirected && matching != Node::NONE {
+                result = AssertionResult::Holds;
+            }
+            if expectation == Expectation::Never && is_redirected {
+                if !includes_router {
+                    continue;
+                }
+                matching = region.matching_flows_diagram(diagrams, sender, (conditions, target));
+            } else if expectation == Expectation::Never && target != DeliveryTarget::UNTRANSLATED {
                 let translated =
                     region.matching_flows_diagram(diagrams, sender, (conditions, target));
                 matching = diagrams.first_match(&[matching, translated]);
@@ -86,6 +96,7 @@ impl Analysis {
             }
             let violating = match expectation {
                 Expectation::Never => diagrams.restrict(matching, region.allowed),
+                Expectation::Always if is_redirected => matching,
                 Expectation::Always => diagrams.restrict_to_complement(matching, region.allowed),
             };
             if let Some(flow) = example_flow(diagrams, violating) {
@@ -113,9 +124,7 @@ fn build_counterexample(
     let policy = decider.policy();
     let from = crate::pipeline::policy_ingress(sender.interface);
     let selection = policy.classify_flow(&from, &decider.key_for_service_match(&key));
-    let service = selection
-        .service
-        .filter(|_| target != DeliveryTarget::Router);
+    let service = selection.service.filter(|_| !target.is_router());
     let rule = rule.and_then(|it| policy.firewall().rules().get(it));
     Counterexample {
         ingress: sender.interface.plan.name.clone(),

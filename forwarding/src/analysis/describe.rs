@@ -120,7 +120,9 @@ impl FlowFormatter {
         let to = match *target {
             DeliveryTarget::Router => format!("the router at {}", exact()),
             DeliveryTarget::Host(..) if hosts.is_empty() => exact(),
-            DeliveryTarget::Host(..) => self.describe_destinations(&flows.destinations, is_ipv4),
+            DeliveryTarget::Host(..) | DeliveryTarget::Redirected(..) => {
+                self.describe_destinations(&flows.destinations, is_ipv4)
+            }
         };
         let names: Vec<_> = change.egress.iter().map(ToString::to_string).collect();
         let through = if names.is_empty() {
@@ -225,6 +227,10 @@ impl FlowFormatter {
 fn nat_suffix(target: DeliveryTarget) -> String {
     match target {
         DeliveryTarget::UNTRANSLATED | DeliveryTarget::Router => String::new(),
+        DeliveryTarget::Redirected(_, None) => ", redirected to the router".to_owned(),
+        DeliveryTarget::Redirected(_, Some(port)) => {
+            format!(", redirected to port {port} of the router")
+        }
         DeliveryTarget::Host(Translation::Fixed(address), None) => {
             format!(", forwarded to {address}")
         }

@@ -10,6 +10,7 @@ mod describe;
 mod diagram;
 mod difference;
 mod findings;
+mod nat_rules;
 mod reach;
 mod sessions;
 mod target;

@@ -6,13 +6,15 @@ use std::net::IpAddr;
 use ahash::HashMap;
 use session::Route;
 use session::policy::{
-    Access, Action, Classification, Egress, Range, RangeSet, interface_key, protocol_key_range,
+    Access, Action, Classification, Egress, Range, RangeSet, SourceAddress, interface_key,
+    protocol_key_range,
 };
 use types::{DropReason, FlowKey, Giid, Hop, Name, Protocol};
 
 use super::classes::{DestinationClass, SenderClass, flow_key, lowest_value, service_routes};
 use super::diagram::{DecisionDiagrams, Node};
 use super::findings::ServiceObservations;
+use super::nat_rules::TranslationKey;
 use super::target::{DeliveryTarget, Translation};
 use super::{Analysis, AnalysisInput, LocalService};
 use crate::model::plan::{AddressKind, OwnAddress};
@@ -56,14 +58,31 @@ pub(super) struct RoutingOutcome {
     pub(super) is_deliverable: bool,
     /// The flows that are allowed if no firewall rule matches.
     allowed_by_default: Node,
+    /// The flows of a class that have this outcome. NAT rules can give the others another.
+    scope: Node,
+}
+
+impl RoutingOutcome {
+    /// The outcome of flows to `target` that are dropped even if policy allows them.
+    pub(super) const fn undeliverable(target: DeliveryTarget) -> Self {
+        Self {
+            target,
+            egress: None,
+            is_deliverable: false,
+            allowed_by_default: Node::NONE,
+            scope: Node::ALL,
+        }
+    }
 }
 
 /// Destination address ranges, grouped by routing outcome and then by set of protocols and ports.
 type RangesByOutcome = BTreeMap<RoutingOutcome, BTreeMap<RangeSet, Vec<Range>>>;
 
-struct RegionBuilder<'a, 'd> {
-    input: &'a AnalysisInput,
-    diagrams: &'d mut DecisionDiagrams,
+pub(super) struct RegionBuilder<'a, 'd> {
+    pub(super) input: &'a AnalysisInput,
+    pub(super) diagrams: &'d mut DecisionDiagrams,
+    /// A cache of the flows that get a source NAT address.
+    pub(super) translation_cache: HashMap<TranslationKey<'a>, Node>,
     has_egress_conditions: bool,
     local_services: BTreeMap<IpAddr, Vec<&'a LocalService>>,
     /// A cache of the flows that an access policy allows, keyed by a pointer to the policy and by tenant.
@@ -85,6 +104,7 @@ impl Analysis {
             local_services: BTreeMap::new(),
             access_cache: HashMap::default(),
             rule_cache: HashMap::default(),
+            translation_cache: HashMap::default(),
             observations: ServiceObservations::default(),
         };
         for service in &input.local_services {
@@ -150,8 +170,23 @@ impl<'a> RegionBuilder<'a, '_> {
                 tenant: sender.tenant,
                 service: *service,
             };
+            if let Some(own) = own
+                && let Some(scope) = self.flows_left_to_router(sender, selection, &key)
+            {
+                let router = (destination.sample_address, own);
+                self.add_router_address(sender, router, transports.clone(), |outcome, keys| {
+                    add(RoutingOutcome { scope, ..outcome }, keys);
+                });
+                if !self.has_nat_target(sender, &key) {
+                    let scope = self.diagrams.restrict_to_complement(Node::ALL, scope);
+                    let dropped = RoutingOutcome::undeliverable(DeliveryTarget::UNTRANSLATED);
+                    add(RoutingOutcome { scope, ..dropped }, transports);
+                    continue;
+                }
+            }
             for delivery in self.deliveries(selection, &key) {
-                if let Some(outcome) = self.routing_outcome(sender, &key, &delivery) {
+                let outcomes = self.routing_outcomes(sender, &key, &delivery);
+                for outcome in outcomes.into_iter().flatten() {
                     add(outcome, transports);
                 }
             }
@@ -160,6 +195,37 @@ impl<'a> RegionBuilder<'a, '_> {
             let transports = local.into_iter().collect();
             self.add_router_address(sender, (destination.sample_address, own), transports, add);
         }
+    }
+
+    /// Whether some route of the service of `key` translates the destination for the tenant of `sender`.
+    fn has_nat_target(&self, sender: &SenderClass<'a>, key: &FlowKey) -> bool {
+        let routes = self.input.decider().policy().service_routes_for(key);
+        routes.is_some_and(|set| set.for_tenant(sender.tenant).any(|it| it.target.is_some()))
+    }
+
+    /// The flows like `key`, to a forwarded port of a router address, that `Decider::is_port_forwarded` can leave to the
+    /// router: those that the service or a firewall rule allows. `None` if every route of the sender has a NAT target.
+    fn flows_left_to_router(
+        &mut self,
+        sender: &SenderClass<'a>,
+        selection: Classification<'a>,
+        key: &FlowKey,
+    ) -> Option<Node> {
+        let decider = self.input.decider();
+        let mut routes = decider
+            .policy()
+            .service_routes_for(key)?
+            .for_tenant(sender.tenant);
+        if self.has_nat_target(sender, key) && routes.all(|it| it.target.is_some()) {
+            return None;
+        }
+        let mut parts = vec![self.allowed_flows(&selection.service?.service.access, sender.tenant)];
+        for delivery in self.deliveries(selection, key) {
+            let egress = delivery.egress.map(|it| it.hop.interface);
+            let rules = self.rule_diagram(sender, (DeliveryTarget::UNTRANSLATED, egress));
+            parts.push(self.diagrams.allowed_flows(rules, Node::NONE));
+        }
+        Some(self.diagrams.first_match(&parts))
     }
 
     /// Every path that the flow `key` can take.
@@ -212,15 +278,15 @@ impl<'a> RegionBuilder<'a, '_> {
         all
     }
 
-    /// The routing outcome of the flow `key` on the path `delivery`; `None` if `sender` fails the reverse path check
-    /// for it.
-    fn routing_outcome(
+    /// The routing outcomes of the class of the flow `key` on the path `delivery`: for the flows that are delivered, and
+    /// for the others. There is none if `sender` fails the reverse path check.
+    fn routing_outcomes(
         &mut self,
         sender: &SenderClass<'a>,
         key: &FlowKey,
         delivery: &Delivery<'a>,
-    ) -> Option<RoutingOutcome> {
-        let decider = self.input.decider();
+    ) -> [Option<RoutingOutcome>; 2] {
+        let (decider, mut is_routed) = (self.input.decider(), false);
         let path = if delivery.is_to_peer() {
             let back = decider.strict_rpf_hop(sender.interface, key).map(drop);
             if back.is_err() && !sender.needs_learned_route {
@@ -231,13 +297,17 @@ impl<'a> RegionBuilder<'a, '_> {
                 Ok(())
             }
         } else {
-            match decider.session_path(sender.interface, key, delivery) {
+            // Source NAT can differ within the class, and is evaluated below.
+            let untranslated = Some(SourceAddress::Original);
+            let path = decider.session_path_from(sender.interface, key, delivery, untranslated);
+            is_routed = path.is_ok();
+            match path {
                 Err(DropReason::MartianSource) if sender.needs_learned_route => Ok(()),
                 result => result.map(drop),
             }
         };
         if path == Err(DropReason::MartianSource) {
-            return None;
+            return [None; 2];
         }
         let inside = decider.key_for_service_match(key).dst;
         let translated = delivery.egress.map_or(inside, |it| it.destination);
@@ -259,20 +329,41 @@ impl<'a> RegionBuilder<'a, '_> {
         let admitted = service.map(|it| self.allowed_flows(&it.access, sender.tenant));
         let egress = delivery.egress.map(|it| it.hop.interface);
         let port = Some(translated.port).filter(|it| *it != inside.port);
-        let outcome = RoutingOutcome {
-            target: DeliveryTarget::Host(address, port),
-            egress: egress.filter(|_| self.has_egress_conditions),
-            is_deliverable: path.is_ok() && delivery.drop_reason.is_none(),
-            allowed_by_default: admitted.unwrap_or(Node::NONE),
+        let target = DeliveryTarget::Host(address, port);
+        let delivered = match path.is_ok() && delivery.drop_reason.is_none() {
+            true if is_routed => self.translatable_flows(sender, (key, delivery), target),
+            true => Node::ALL,
+            false => Node::NONE,
         };
-        let is_open = outcome.is_deliverable && outcome.allowed_by_default != Node::NONE;
+        let outcome = RoutingOutcome {
+            egress: egress.filter(|_| self.has_egress_conditions),
+            allowed_by_default: admitted.unwrap_or(Node::NONE),
+            ..RoutingOutcome::undeliverable(target)
+        };
+        let is_open = delivered != Node::NONE && outcome.allowed_by_default != Node::NONE;
         self.observations
             .record_delivery(self.input, sender, (key, delivery), is_open);
-        Some(outcome)
+        self.split_outcome(outcome, delivered)
+    }
+
+    /// The outcomes of the flows in `delivered` and of the others, unless there are no such flows.
+    fn split_outcome(
+        &mut self,
+        outcome: RoutingOutcome,
+        delivered: Node,
+    ) -> [Option<RoutingOutcome>; 2] {
+        let others = self.diagrams.restrict_to_complement(Node::ALL, delivered);
+        [(true, delivered), (false, others)].map(|(is_deliverable, scope)| {
+            (scope != Node::NONE).then_some(RoutingOutcome {
+                is_deliverable,
+                scope,
+                ..outcome
+            })
+        })
     }
 
     /// Divides the `transports` to one of the router's addresses among its services, ping, and closed ports.
-    fn add_router_address(
+    pub(super) fn add_router_address(
         &mut self,
         sender: &SenderClass<'a>,
         (address, own): (IpAddr, OwnAddress),
@@ -280,10 +371,9 @@ impl<'a> RegionBuilder<'a, '_> {
         mut add: impl FnMut(RoutingOutcome, &RangeSet),
     ) {
         let outcome = |default: Option<Node>| RoutingOutcome {
-            target: DeliveryTarget::Router,
-            egress: None,
             is_deliverable: default.is_some(),
             allowed_by_default: default.unwrap_or(Node::NONE),
+            ..RoutingOutcome::undeliverable(DeliveryTarget::Router)
         };
         let ingress = interface_key(Some(sender.interface.plan.giid));
         let services = self.local_services.get(&address).cloned();
@@ -331,11 +421,9 @@ impl<'a> RegionBuilder<'a, '_> {
         regions: &mut Vec<FlowRegion>,
     ) {
         let ports = RangeSet::from((1, u16::MAX.into()));
-        let paths: BTreeSet<_> = cells.keys().map(|it| (it.target, it.egress)).collect();
-        let rules: BTreeMap<_, _> = paths
-            .into_iter()
-            .map(|it| (it, self.rule_diagram(sender, it)))
-            .collect();
+        let mut by_outcome = self.redirected_flows(sender);
+        let redirected: Vec<_> = by_outcome.iter().map(|(_, flows)| *flows).collect();
+        let redirected = self.diagrams.first_match(&redirected);
         for (outcome, by_transport) in cells {
             let boxes = by_transport.into_iter().map(|(transports, destinations)| {
                 let destinations: RangeSet = destinations.into_iter().collect();
@@ -344,6 +432,21 @@ impl<'a> RegionBuilder<'a, '_> {
             });
             let boxes: Vec<_> = boxes.collect();
             let flows = self.diagrams.first_match(&boxes);
+            let flows = self.diagrams.restrict(flows, outcome.scope);
+            by_outcome.push((
+                outcome,
+                self.diagrams.restrict_to_complement(flows, redirected),
+            ));
+        }
+        let paths: BTreeSet<_> = by_outcome
+            .iter()
+            .map(|(it, _)| (it.target, it.egress))
+            .collect();
+        let rules: BTreeMap<_, _> = paths
+            .into_iter()
+            .map(|it| (it, self.rule_diagram(sender, it)))
+            .collect();
+        for (outcome, flows) in by_outcome {
             let rules = rules.get(&(outcome.target, outcome.egress));
             let rules = rules.copied().unwrap_or(Node::NONE);
             let allowed = if outcome.is_deliverable {

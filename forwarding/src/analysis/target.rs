@@ -15,6 +15,8 @@ pub enum DeliveryTarget {
     Host(Translation, Option<u16>),
     /// The flow goes to the router itself.
     Router,
+    /// A NAT rule redirects the flow to this address of the router and, if it changes, to this port.
+    Redirected(IpAddr, Option<u16>),
 }
 
 /// The translation of a destination address.
@@ -37,6 +39,11 @@ impl DeliveryTarget {
     /// The target of a transit flow without destination NAT.
     pub const UNTRANSLATED: Self = Self::Host(Translation::None, None);
 
+    /// Whether the router itself receives the flow.
+    pub const fn is_router(self) -> bool {
+        matches!(self, Self::Router | Self::Redirected(..))
+    }
+
     /// Builds a diagram that maps flows to `leaf` if their addresses and ports meet `conditions` after this target's
     /// destination NAT.
     pub(super) fn matching_flows_diagram(
@@ -47,7 +54,12 @@ impl DeliveryTarget {
     ) -> Node {
         let mut destinations = conditions.destination.to_set();
         let mut transports = conditions.transport.to_set();
-        if let Self::Host(address, port) = self {
+        let translation = match self {
+            Self::Host(address, port) => Some((address, port)),
+            Self::Redirected(address, port) => Some((Translation::Fixed(address), port)),
+            Self::Router => None,
+        };
+        if let Some((address, port)) = translation {
             destinations = address.addresses_before_nat(destinations);
             if let Some(port) = port {
                 transports = transports_before_nat(&transports, port);
@@ -78,7 +90,7 @@ impl Translation {
 
 /// The protocols and ports before NAT, as transport keys, that are in `translated` once their port is rewritten to
 /// `port`.
-fn transports_before_nat(translated: &RangeSet, port: u16) -> RangeSet {
+pub(super) fn transports_before_nat(translated: &RangeSet, port: u16) -> RangeSet {
     let ported = [Protocol::TCP, Protocol::UDP];
     let matching = ported
         .into_iter()

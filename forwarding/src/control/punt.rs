@@ -22,6 +22,7 @@ use crate::io::punt_socket::PuntSocket;
 use crate::model::plan::Topology;
 use crate::state::outbox::PipelineStage;
 use crate::state::punt::{PuntService, Subscription};
+use crate::state::router_sessions::Outbound;
 
 /// Capacity of a punt interface's frame queue. It exceeds the TCP window used to transfer a full BGP table.
 const PUNT_QUEUE_CAPACITY: usize = 1024;
@@ -82,18 +83,28 @@ impl PuntHandle {
         self.send(target, (frame, Offload::None));
     }
 
-    /// Routes the IP packet in `frame`, and sets its MAC addresses.
-    ///
-    /// A source that is not a router address is replaced by the egress interface's address. The standby drops packets from
-    /// virtual addresses.
+    /// Routes the IP packet in `frame`, whose source is a router address, and sets its MAC addresses. The standby drops
+    /// packets from virtual addresses.
     pub fn send_routed(&self, frame: &[u8], offload: Offload) {
+        self.send_packet(PipelineStage::LocalPacket, frame, offload);
+    }
+
+    /// Sends the IP packet in `frame` like [`Self::send_routed`] if its source is a router address. Otherwise it belongs
+    /// to a flow that `sender` opens, which gets a session and a NAT port on the egress interface's address.
+    ///
+    /// Replies reach the filter of the sender's service, addressed to that address and the original port.
+    pub fn send_outbound(&self, sender: Outbound, frame: &[u8], offload: Offload) {
+        self.send_packet(PipelineStage::Outbound(sender), frame, offload);
+    }
+
+    fn send_packet(&self, stage: PipelineStage, frame: &[u8], offload: Offload) {
         let topology = self.topology();
         let home = match parse(frame) {
             Ok(Frame::Ip(ip)) => topology.interface_with_address(ip.src),
             Ok(Frame::Arp(_)) | Err(_) => None,
         };
         if let Some(interface) = home.or(topology.interfaces.first()) {
-            let target = (interface.plan.giid, PipelineStage::LocalPacket);
+            let target = (interface.plan.giid, stage);
             self.send(target, (frame, offload));
         }
     }

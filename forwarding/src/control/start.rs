@@ -77,7 +77,8 @@ pub fn start_on_devices(
     let mut threads = WorkerThreads::default();
     let pool = start_workers(devices.as_ref(), &live, &factory, &mut threads)?;
     let actor = NeighborActor {
-        neighbor_cache: NeighborCache::new(Settings::default()),
+        neighbor_cache: NeighborCache::new(Settings::default())
+            .reporting_to(shared.limit_hits.clone()),
         messages,
         topology,
         tx_ports,

@@ -45,6 +45,11 @@ impl StatusHandle<'_> {
         }
     }
 
+    /// The report of hosts that have reached a limit of the data plane, or of a service that adds to it.
+    pub fn limit_hits(self) -> types::LimitHits {
+        self.0.shared.limit_hits.clone()
+    }
+
     /// The number of dropped packets for every drop reason, including zeros.
     pub fn drops(self) -> Vec<DropCount> {
         let pool = self.0.pool.load();

@@ -17,6 +17,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// removes the rest.
 const EARLY_SWEEP_POLLS: [u8; 2] = [1, 2];
 const FINAL_SWEEP_POLL: u8 = 120;
+/// The time between two searches for next-hop slots that can be reused.
+const RECYCLE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The state of the `fast-path` thread.
 pub(crate) struct XdpMonitor {
@@ -27,6 +29,7 @@ pub(crate) struct XdpMonitor {
     has_failed_to_grow: bool,
     /// The fast path's generation (a counter whose change invalidates all flows), and the polls since it changed.
     generation_age: (u16, u8),
+    recycle_at: types::Instant,
 }
 
 impl XdpMonitor {
@@ -38,6 +41,7 @@ impl XdpMonitor {
             clock,
             has_failed_to_grow: false,
             generation_age: (0, FINAL_SWEEP_POLL),
+            recycle_at: clock.now() + RECYCLE_INTERVAL,
         })
     }
 
@@ -75,7 +79,21 @@ impl XdpMonitor {
         self.has_failed_to_grow = result.is_err();
     }
 
+    fn maintain_next_hops(&mut self, fast_path: &FastPath) {
+        let now = self.clock.now();
+        if let Some((host, count)) = fast_path.take_slot_refusals() {
+            self.shared
+                .limit_hits
+                .add(types::Resource::NextHopSlots, host, count, now);
+        }
+        if now >= self.recycle_at {
+            fast_path.recycle_next_hops(&self.flows, &self.shared.neighbors);
+            self.recycle_at = self.clock.now() + RECYCLE_INTERVAL;
+        }
+    }
+
     fn poll(&mut self, fast_path: &FastPath) {
+        self.maintain_next_hops(fast_path);
         fast_path.reattach_tc(&self.shared.fabric);
         fast_path.refresh(&self.shared.neighbors.load(), &self.shared.fabric);
         let generation = fast_path.generation();

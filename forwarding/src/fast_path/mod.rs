@@ -14,6 +14,7 @@ mod attachment;
 mod level;
 mod next_hops;
 mod receive_mode;
+mod slot_pool;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -209,14 +210,8 @@ impl FastPath {
         }
     }
 
-    /// Checks whether devices still accept XDP redirects (the peer of a veth may have changed), and reclaims next-hop
-    /// slots if they are exhausted.
+    /// Checks whether devices still accept XDP redirects (the peer of a veth may have changed).
     pub(crate) fn refresh(&self, neighbors: &NeighborMap, fabric: &Fabric) {
-        let mut slots = self.next_hop_slots.lock();
-        if slots.reset_if_exhausted() {
-            self.control.set_generation(slots.generation());
-        }
-        drop(slots);
         let old = self.attachments.load_full();
         let mut attachments = HashMap::clone(&old);
         update_egress_state(&mut attachments, fabric);
@@ -228,6 +223,26 @@ impl FastPath {
                 self.update_next_hops(neighbors);
             }
         }
+    }
+
+    /// Frees the next-hop slots that earlier calls have retired and that no flow refers to, and retires those of former
+    /// neighbours. Between two calls, workers must have had time to write the flows that they were offloading.
+    pub(crate) fn recycle_next_hops(&self, flows: &Flows, neighbors: &ArcSwap<NeighborMap>) {
+        // The lock is not held during the scan, which can take a second.
+        let is_ready_to_stop = self.next_hop_slots.lock().pool.is_ready_to_stop();
+        let referenced = is_ready_to_stop.then(|| flows.referenced_next_hops());
+        let mut slots = self.next_hop_slots.lock();
+        match referenced {
+            Some(Ok(referenced)) => slots.pool.reclaim(|it| referenced.contains(&it)),
+            Some(Err(error)) => tracing::debug!(%error, "the fast path's flows cannot be listed"),
+            None => {}
+        }
+        slots.retire_absent(&neighbors.load());
+    }
+
+    /// The host that was last refused a next-hop slot, and the number of refusals since the last call.
+    pub(crate) fn take_slot_refusals(&self) -> Option<(types::Host, u64)> {
+        self.next_hop_slots.lock().refusals.take()
     }
 
     /// Rewrites all next-hop slots from the current neighbour table.

@@ -4,31 +4,29 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ahash::{HashMap, HashSet};
-use types::Giid;
+use types::{Giid, Host, MacAddr, Sender};
 use xdp::{NextHop, NextHopSlot, NextHops};
 
 use super::attachment::Attachments;
+use super::slot_pool::SlotPool;
 use crate::model::plan::{Interface, Topology};
-use crate::neighbors::table::{NeighborKey, NeighborMap};
+use crate::neighbors::table::{Neighbor, NeighborKey, NeighborMap};
 
-/// Allocates the slots of the next-hop map. A slot is assigned only once per generation, so an offloaded flow never
+/// Allocates the slots of the next-hop map. A slot is reused only when no offloaded flow refers to it, so a flow never
 /// finds another neighbour in it. A neighbour has an extra slot for each SVR waypoint behind it, so that one write
 /// diverts all flows of a path.
 pub(super) struct NextHopSlots {
     next_hops: NextHops,
     topology: Arc<Topology>,
-    slots: HashMap<NeighborKey, HashMap<Option<IpAddr>, NextHopSlot>>,
+    /// The slots of each neighbour by waypoint, with the host that each is charged to.
+    slots: HashMap<NeighborKey, HashMap<Option<IpAddr>, (NextHopSlot, Sender)>>,
     /// The SVR paths whose slots are kept empty, so that their flows go to the session processors.
     pub(super) diverted_paths: HashSet<(Giid, IpAddr)>,
-    free: std::vec::IntoIter<NextHopSlot>,
+    pub(super) pool: SlotPool,
     generation: u16,
-    /// The number of polls since this generation started.
-    age_in_polls: u32,
+    /// The host that was last refused a slot, and the number of refusals that are not reported yet.
+    pub(super) refusals: Option<(Host, u64)>,
 }
-
-/// The minimum age of a generation, in one-second polls, before exhausted slots are reclaimed. Every flow must then be
-/// offloaded again.
-const POLLS_BEFORE_RESET: u32 = 600;
 
 impl NextHopSlots {
     pub(super) fn new(next_hops: NextHops, topology: Arc<Topology>) -> Self {
@@ -37,9 +35,9 @@ impl NextHopSlots {
             topology,
             slots: HashMap::default(),
             diverted_paths: HashSet::default(),
-            free: Vec::new().into_iter(),
+            pool: SlotPool::new(),
             generation: 0,
-            age_in_polls: 0,
+            refusals: None,
         }
     }
 
@@ -61,39 +59,52 @@ impl NextHopSlots {
         self.topology = topology;
         // Skips one number, which `FastPath` uses to suspend all flows during a change.
         self.generation = self.generation.wrapping_add(2);
-        self.age_in_polls = 0;
         self.slots.clear();
-        self.free = NextHopSlot::all().collect::<Vec<_>>().into_iter();
+        self.pool = SlotPool::new();
     }
 
-    /// Counts one poll, and starts a new generation if the slots are exhausted, as neighbour churn eventually causes.
-    /// Returns whether it did.
-    pub(super) fn reset_if_exhausted(&mut self) -> bool {
-        self.age_in_polls = self.age_in_polls.saturating_add(1);
-        let is_reset = self.free.len() == 0 && self.age_in_polls >= POLLS_BEFORE_RESET;
-        if is_reset {
-            self.start_generation(Arc::clone(&self.topology));
+    /// Empties and retires the slots of former neighbours, once more slots are in use than the neighbour table has entries.
+    pub(super) fn retire_absent(&mut self, neighbors: &NeighborMap) {
+        if self.pool.used() <= neighbor::Settings::MAX_ENTRIES {
+            return;
         }
-        is_reset
+        let absent = self.slots.extract_if(|key, _| neighbors.get(key).is_none());
+        for (slot, holder) in absent.flat_map(|(_, it)| it.into_values()) {
+            self.next_hops.set(slot, None);
+            self.pool.retire(slot, holder);
+        }
     }
 
     pub(super) const fn generation(&self) -> u16 {
         self.generation
     }
 
-    /// The slot of a neighbour, allocated if necessary; `None` if no slot is free.
+    /// The slot of a neighbour, allocated if necessary; `None` if the neighbour has used its share.
     pub(super) fn slot_for(
         &mut self,
         (neighbor, waypoint): (NeighborKey, Option<IpAddr>),
         neighbors: &NeighborMap,
         attachments: &Attachments,
     ) -> Option<NextHopSlot> {
-        if let Some(slot) = self.slots.get(&neighbor).and_then(|it| it.get(&waypoint)) {
+        if let Some((slot, _)) = self.slots.get(&neighbor).and_then(|it| it.get(&waypoint)) {
             return Some(*slot);
         }
-        let slot = self.free.next()?;
+        let holder = Sender {
+            interface: neighbor.interface,
+            mac: neighbors
+                .get(&neighbor)
+                .map_or(MacAddr::ZERO, Neighbor::mac),
+            ip: neighbor.ip,
+        };
+        let slot = match self.pool.allocate(holder) {
+            Ok(slot) => slot,
+            Err(host) => {
+                self.refusals = Some((host, self.refusals.map_or(1, |it| it.1 + 1)));
+                return None;
+            }
+        };
         let by_waypoint = self.slots.entry(neighbor).or_default();
-        by_waypoint.insert(waypoint, slot);
+        by_waypoint.insert(waypoint, (slot, holder));
         let next_hop = self.next_hop((&neighbor, waypoint), neighbors, attachments);
         self.next_hops.set(slot, next_hop);
         Some(slot)
@@ -103,7 +114,7 @@ impl NextHopSlots {
     pub(super) fn rewrite_all(&mut self, neighbors: &NeighborMap, attachments: &Attachments) {
         let all = std::mem::take(&mut self.slots);
         for (neighbor, slots) in &all {
-            for (waypoint, slot) in slots {
+            for (waypoint, (slot, _)) in slots {
                 let next_hop = self.next_hop((neighbor, *waypoint), neighbors, attachments);
                 self.next_hops.set(*slot, next_hop);
             }
@@ -114,7 +125,7 @@ impl NextHopSlots {
     pub(super) fn take_neighbor_used_flag(&self, neighbor: &NeighborKey) -> bool {
         let slots = self.slots.get(neighbor).into_iter();
         let slots = slots.flat_map(|it| it.values());
-        slots.filter(|it| self.next_hops.take_used(**it)).count() > 0
+        slots.filter(|it| self.next_hops.take_used(it.0)).count() > 0
     }
 
     fn next_hop(

@@ -72,6 +72,8 @@ pub struct InterfacePlan {
     pub virtual_mac_v6: Option<MacAddr>,
     /// The interface's addresses and prefix lengths.
     pub addresses: Vec<InterfaceAddress>,
+    /// The gateways that are link-local or outside the subnet of their address, each with that address.
+    pub gateway_sources: Vec<(IpAddr, IpAddr)>,
     /// The egress IP MTU.
     pub mtu: u16,
     /// The tenant of incoming traffic; `None` is the global tenant.
@@ -83,6 +85,8 @@ pub struct InterfacePlan {
     pub nat_addresses: Vec<IpAddr>,
     /// Additional multicast MAC addresses to receive, besides those of the router's own protocols.
     pub group_macs: Vec<MacAddr>,
+    /// The DNS resolvers from the interface's DHCP lease, which the router asks through this interface.
+    pub leased_resolvers: Vec<IpAddr>,
 }
 
 impl Default for InterfacePlan {
@@ -99,11 +103,13 @@ impl Default for InterfacePlan {
             virtual_mac_v4: None,
             virtual_mac_v6: None,
             addresses: Vec::new(),
+            gateway_sources: Vec::new(),
             mtu: 1500,
             tenant: None,
             source_nat: false,
             nat_addresses: Vec::new(),
             group_macs: Vec::new(),
+            leased_resolvers: Vec::new(),
         }
     }
 }
@@ -342,15 +348,41 @@ impl Interface {
         self.mac_for(self.plan.address_kind(), family)
     }
 
-    /// The source address for locally originated packets to `peer`: one in its subnet if possible, else any of its IP
-    /// version.
+    /// The source address for packets to `destination` through the next hop `neighbor`. Behind a link-local gateway,
+    /// it is still routable.
+    pub fn source_via(&self, neighbor: IpAddr, destination: IpAddr) -> Option<InterfaceAddress> {
+        if super::scope::is_link_local_v6(neighbor) && neighbor != destination {
+            self.address_with_gateway(neighbor)
+                .or_else(|| self.source_for(destination))
+        } else {
+            self.source_for(neighbor)
+        }
+    }
+
+    fn address_with_gateway(&self, gateway: IpAddr) -> Option<InterfaceAddress> {
+        let (_, ip) = self
+            .plan
+            .gateway_sources
+            .iter()
+            .find(|it| it.0 == gateway)?;
+        self.plan.addresses.iter().find(|it| it.ip == *ip).copied()
+    }
+
+    /// The source address for locally originated packets to `peer`: one in its subnet, else the one whose gateway it
+    /// is, else one that has such a gateway, else any of its IP version.
     pub fn source_for(&self, peer: IpAddr) -> Option<InterfaceAddress> {
         let addresses = self.plan.addresses.iter();
         let mut of_family = addresses.filter(|it| it.ip.is_ipv4() == peer.is_ipv4());
         let is_on_link =
             |it: &&InterfaceAddress| it.subnet().is_some_and(|net| net.contains(&peer));
         let on_link = of_family.clone().find(is_on_link);
-        on_link.or_else(|| of_family.next()).copied()
+        let gateways = self.plan.gateway_sources.iter().map(|it| it.0);
+        let mut gateways = gateways.filter(|it| it.is_ipv4() == peer.is_ipv4());
+        on_link
+            .copied()
+            .or_else(|| self.address_with_gateway(peer))
+            .or_else(|| self.address_with_gateway(gateways.next()?))
+            .or_else(|| of_family.next().copied())
     }
 }
 

@@ -69,6 +69,8 @@ pub struct NextHops {
     pub probe_targets: BTreeMap<ProbeTarget, u16>,
     /// Service paths that fail their reachability probes.
     pub failed_paths: BTreeSet<PathId>,
+    /// Service paths that translated sessions must leave, because a preferred path is up again.
+    pub failback_paths: BTreeSet<PathId>,
 }
 
 /// An address that is pinged through one next hop.
@@ -111,6 +113,7 @@ impl PartialEq for NextHops {
             && self.links_down == other.links_down
             && self.probe_targets == other.probe_targets
             && self.failed_paths == other.failed_paths
+            && self.failback_paths == other.failback_paths
             && self.live_routes.checksum() == other.live_routes.checksum()
     }
 }

@@ -79,6 +79,8 @@ pub struct Trace {
     pub egress: Option<Name>,
     /// The address of the next hop, and whether it is resolved and reachable.
     pub next_hop: Option<(IpAddr, NextHopState)>,
+    /// The number of the NAT rule that decides the translation.
+    pub nat_rule: Option<u32>,
     /// The source address after NAT.
     pub nat_source: Option<IpAddr>,
     /// The destination after NAT.

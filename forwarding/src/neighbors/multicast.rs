@@ -1,4 +1,4 @@
-//! Sends IGMP and MLD reports, so that snooping switches deliver neighbour and router solicitations, VRRP and OSPF.
+//! Sends IGMP and MLD reports, so that snooping switches deliver neighbour and router solicitations, VRRP, OSPF and mDNS.
 //!
 //! Both nodes report, from the device's own MAC address: the standby needs the groups at the moment of a takeover.
 
@@ -70,6 +70,14 @@ impl ReportSchedule {
 fn groups_to_report(interface: &Interface) -> BTreeSet<IpAddr> {
     let mut groups = BTreeSet::new();
     for address in interface.plan.all_addresses() {
+        let (mdns_mac, mdns_group) = wire::mdns::group(address);
+        groups.extend(
+            interface
+                .plan
+                .group_macs
+                .contains(&mdns_mac)
+                .then_some(mdns_group),
+        );
         match address {
             IpAddr::V4(_) => groups.extend(ROUTER_GROUPS.map(|it| IpAddr::from([224, 0, 0, it]))),
             IpAddr::V6(ip) => {

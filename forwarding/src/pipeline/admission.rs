@@ -32,7 +32,10 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// mapping.
     pub(super) fn evict(&mut self, key: &FlowKey, shortage: Shortage) -> Option<SessionRecord> {
         let (side, now) = (self.initiator_side(key), self.env.now);
-        let slot = self.state.table.find_victim(key, side, shortage, now)?;
+        let Some(slot) = self.state.table.find_victim(key, side, shortage, now) else {
+            self.record_shortage(key, shortage);
+            return None;
+        };
         let session = self.state.table.get(slot)?;
         let is_closed = session.is_closed();
         self.env

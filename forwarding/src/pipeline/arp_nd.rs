@@ -7,7 +7,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use neighbor::{Event, MessageKind};
-use types::MacAddr;
+use types::{MacAddr, Sender};
 use wire::ndp::{AdvertisementFlags, Message};
 use wire::{IpPacket, arp, build, ndp};
 
@@ -153,7 +153,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         mac: MacAddr,
         kind: MessageKind,
     ) {
-        if is_unicast_mac(mac) && is_unicast(ip) {
+        let sender = Sender {
+            interface: interface.plan.giid,
+            mac,
+            ip,
+        };
+        if is_unicast_mac(mac) && is_unicast(ip) && self.may_notify_neighbors(sender) {
             self.out.notify_neighbors(Event::Received {
                 interface: interface.plan.giid,
                 ip,

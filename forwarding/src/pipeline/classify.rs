@@ -120,10 +120,16 @@ impl<O: Outbox> Pipeline<'_, O> {
         path: SessionPath,
     ) -> Result<SessionSetup, DropReason> {
         self.check_limits(key)?;
+        let target = path.destination;
+        let reverse = if target != key.dst && self.env.topology.is_own(target.ip) {
+            self.allocate_redirect(key, target)?
+        } else {
+            self.allocate_translation(key, path)?
+        };
         Ok(SessionSetup {
             ingress: interface.plan.giid,
             forward: *key,
-            reverse: self.allocate_translation(key, path)?,
+            reverse,
             hops: path.hops,
             peering: None,
         })

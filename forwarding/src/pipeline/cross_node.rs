@@ -39,12 +39,17 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Offers the session of a relayed packet to the other node, if moving it there would reduce fabric traffic.
-    pub(super) fn offer_session_to_peer(&mut self, interface: &Interface, hit: SessionMatch) {
+    pub(super) fn offer_session_to_peer(
+        &mut self,
+        interface: &Interface,
+        hit: SessionMatch,
+        packets: u64,
+    ) {
         let (out, verified) = (&*self.out, &self.env.shared.peer_verified_interfaces);
         let volume = |session: &Session, direction| fast_path_usage(out, session, direction).volume;
         let is_reachable = |egress| verified.lock().contains(&egress);
         let table = &mut self.state.table;
-        table.offer_transfer_if_cheaper(hit, interface.plan.group, is_reachable, volume);
+        table.offer_transfer_if_cheaper(hit, packets, interface.plan.group, is_reachable, volume);
     }
 
     /// Sends a packet unchanged to the other node. A packet that came over the fabric is dropped instead, because

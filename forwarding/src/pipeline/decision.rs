@@ -1,12 +1,14 @@
 //! The policy, route and NAT decision for a flow.
 //!
 //! It changes nothing, and serves new sessions, peer sessions, revalidation, `trace` and the policy analysis alike.
-//! The order is tenant, service, route, firewall rules, access policy, return path and source NAT.
+//! The order is tenant, redirect, service, route, firewall rules, access policy, return path and source NAT.
 
 use std::net::IpAddr;
 
 use fib::{Origin, Target};
-use session::policy::{Classification, Egress, FirewallRule, Flow, NatPool, Policy, Refusal};
+use session::policy::{
+    Classification, Egress, FirewallRule, Flow, NatPool, Policy, PortMode, Refusal, SourceAddress,
+};
 use session::table::Hops;
 use session::{PolicyIngress, Route, Verdict};
 use types::{DropReason, Endpoint, FlowKey, Giid, GroupId, Hop};
@@ -49,6 +51,8 @@ pub(super) struct SessionDecision<'a> {
     pub(super) service_route: Option<&'a types::Name>,
     /// The redundancy group of the egress interface, which owns the session; `None` without a route.
     pub(super) group: Option<GroupId>,
+    /// Whether a NAT rule redirects the flow to the router itself.
+    pub(super) is_for_router: bool,
     /// The session's next hops and NAT, or why it has none. It is `NoRoute` for a service that an SVR peer delivers,
     /// because the session processor chooses that path.
     pub(super) path: Result<SessionPath, DropReason>,
@@ -59,6 +63,9 @@ pub(super) struct SessionDecision<'a> {
 pub(crate) struct SessionPath {
     pub(super) hops: Hops,
     pub(super) source_nat: Option<IpAddr>,
+    pub(super) port_mode: PortMode,
+    /// The number of the NAT rule that chose the translation.
+    pub(super) nat_rule: Option<u32>,
     /// The destination after translation.
     pub(super) destination: Endpoint,
     /// Whether the forward path has no known failure.
@@ -68,9 +75,10 @@ pub(crate) struct SessionPath {
 impl SessionDecision<'_> {
     /// Whether both ends are behind one interface and untranslated, so that the other direction may bypass the router.
     pub(super) fn is_one_armed(&self) -> bool {
-        self.path.is_ok_and(|it| {
-            it.hops.forward.interface == it.hops.reverse.interface && it.source_nat.is_none()
-        })
+        !self.is_for_router
+            && self.path.is_ok_and(|it| {
+                it.hops.forward.interface == it.hops.reverse.interface && it.source_nat.is_none()
+            })
     }
 }
 
@@ -119,12 +127,16 @@ impl<'a> Decider<'a> {
         key: &FlowKey,
         current: Option<CurrentPath>,
     ) -> Result<SessionDecision<'a>, Refusal<'a>> {
+        if let Some(redirect) = self.redirect(interface, key) {
+            return self.decide_redirected(interface, key, redirect);
+        }
         let delivery = self.select_delivery(&ingress_of(interface), key, current);
         let verdict = self.authorize(interface.plan.giid, key, &delivery, current)?;
         Ok(SessionDecision {
             verdict,
             service_route: delivery.egress.and_then(|it| it.route),
             group: delivery.egress.map(|it| self.group_of(it.hop)),
+            is_for_router: false,
             path: self.session_path(interface, key, &delivery),
         })
     }
@@ -305,11 +317,28 @@ impl<'a> Decider<'a> {
     }
 
     /// Adds the return path and source NAT to the egress of `delivery`.
-    pub(crate) fn session_path(
+    fn session_path(
         self,
         interface: &Interface,
         key: &FlowKey,
         delivery: &Delivery<'_>,
+    ) -> Result<SessionPath, DropReason> {
+        let rule = self.source_rule(interface.plan.giid, key, delivery);
+        let chosen = rule.map(|it| it.action.address);
+        Ok(SessionPath {
+            port_mode: rule.map(|it| it.action.port_mode).unwrap_or_default(),
+            nat_rule: rule.map(|it| it.number),
+            ..self.session_path_from(interface, key, delivery, chosen)?
+        })
+    }
+
+    /// The path of the flow `key` if a NAT rule has `chosen` its source address, or if none matches.
+    pub(crate) fn session_path_from(
+        self,
+        interface: &Interface,
+        key: &FlowKey,
+        delivery: &Delivery<'_>,
+        chosen: Option<SourceAddress>,
     ) -> Result<SessionPath, DropReason> {
         let egress = delivery.egress.ok_or(DropReason::NoRoute)?;
         let (forward, destination) = (egress.hop, egress.destination);
@@ -339,15 +368,14 @@ impl<'a> Decider<'a> {
         {
             return Err(DropReason::RelayDenied);
         }
-        let external = match rules.to_public_address(ingress, forward.interface, key.src.ip) {
-            Some(remote) => Some(remote),
-            None => self.source_nat_address(delivery, (forward, egress.pool), key)?,
-        };
+        let external = self.translated_source((ingress, key), (delivery, egress), chosen)?;
         // Reflection: without source NAT the server would answer the client directly (RFC 5382 REQ-8).
         let reflected = (is_redirected && forward.interface == ingress).then_some(key.dst.ip);
         Ok(SessionPath {
             hops,
             source_nat: external.or(reflected),
+            port_mode: PortMode::Keep,
+            nat_rule: None,
             destination,
             is_live: egress.is_live,
         })
@@ -360,7 +388,7 @@ impl<'a> Decider<'a> {
     }
 
     /// The source NAT address: from the next hop's pool, the interface's pool, or the interface.
-    fn source_nat_address(
+    pub(super) fn source_nat_address(
         self,
         delivery: &Delivery<'_>,
         (hop, pool): (Hop, Option<&NatPool>),
@@ -377,7 +405,7 @@ impl<'a> Decider<'a> {
                 .address_for(delivery.classification.tenant, key.src.ip)
                 .ok_or(DropReason::NatNoPool)?,
             None if egress.plan.source_nat => {
-                let source = egress.source_for(hop.neighbor);
+                let source = egress.source_via(hop.neighbor, key.dst.ip);
                 source.ok_or(DropReason::NatNoAddress)?.ip
             }
             None => return Ok(None),

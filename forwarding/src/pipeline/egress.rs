@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use session::SegmentKind;
 use session::table::SessionMatch;
-use types::{DropReason, Hop, MacAddr};
+use types::{DropReason, Hop, MacAddr, TrafficCounts};
 use wire::icmp::ErrorCause;
 use wire::{Payload, build, rewrite};
 
@@ -51,6 +51,19 @@ pub(super) enum MtuFit {
     NeedsFragmentation,
     /// The packet exceeds the MTU and may not be fragmented.
     TooBig,
+}
+
+impl Packet<'_> {
+    /// The packets that this one is on the wire, and their bytes from the IP header on.
+    #[inline]
+    pub(super) fn volume(&self) -> TrafficCounts {
+        let frame = self.unpadded().unwrap_or_default();
+        let TrafficCounts { packets, bytes } = self.offload.wire_counts(frame);
+        TrafficCounts {
+            packets,
+            bytes: bytes.saturating_sub(packets * self.ip.layout.l3 as u64),
+        }
+    }
 }
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -114,8 +127,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         hit: SessionMatch,
         segment: Option<SegmentKind>,
     ) {
-        let (bytes, now) = (packet.ip.ip_len(), self.env.now);
-        let _progress = self.state.table.record_packet(hit, segment, bytes, now);
+        let (volume, now) = (packet.volume(), self.env.now);
+        let _progress = self.state.table.record_packets(hit, segment, volume, now);
     }
 
     /// Checks TTL and MTU, and resolves `hop` for a packet whose translated destination is `dst`.
@@ -169,8 +182,12 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Outcome, DropReason> {
         let held = packet.to_owned_frame(packet.stage);
         let queue = &mut self.state.awaiting_neighbor;
-        let is_first = queue.hold(neighbor, held, self.env.now);
-        if is_first.ok_or(DropReason::NeighborPending)? {
+        let is_first = queue.hold(neighbor, held, self.env.sender_of(packet), self.env.now);
+        self.env.record_limit_hit(
+            types::Resource::NeighborResolution,
+            is_first.err().flatten(),
+        );
+        if is_first.map_err(|_| DropReason::NeighborPending)? {
             self.request_neighbor(neighbor);
         }
         Ok(Outcome::Waiting)
@@ -204,7 +221,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             } => {
                 rewrite::set_macs(packet.frame, dst, src);
                 self.transmit(packet, egress, size)?;
-                self.env.counters.forwarded.add(1);
+                self.env.counters.forwarded.add(packet.volume().packets);
                 self.report_first_packet(packet.ingress);
                 self.report_first_packet(egress);
                 Ok(Outcome::Sent)
@@ -286,19 +303,19 @@ pub(super) const fn identification_offset(inside: std::net::Ipv4Addr) -> u16 {
     u16::from_be_bytes([a ^ c, b ^ d]).wrapping_mul(0x9e37)
 }
 
-/// Compares a packet with the MTU. For a GSO frame, the segment size counts instead of the total length.
+/// Compares a packet with the MTU. For a merged frame, the segment size counts instead of the total length. Such a frame
+/// is always TCP that may not be fragmented, because the shard splits the others.
 pub(super) fn mtu_fit(packet: &Packet<'_>, mtu: u16) -> MtuFit {
     let whole = packet.ip.ip_len();
     let carried = match (packet.offload, packet.ip.payload) {
-        (
-            Offload::Segments(segments),
-            Payload::Tcp { payload_len, .. } | Payload::Udp { payload_len, .. },
-        ) => whole.saturating_sub(usize::from(payload_len)) + usize::from(segments.size()),
+        (Offload::Segments(segments), Payload::Tcp { payload_len, .. }) => {
+            whole.saturating_sub(payload_len.saturating_sub(segments.size()).into())
+        }
         (Offload::Segments(_) | Offload::None | Offload::ChecksumMissing, _) => whole,
     };
     if carried <= usize::from(mtu) {
         MtuFit::Fits
-    } else if packet.ip.dont_fragment || matches!(packet.offload, Offload::Segments(_)) {
+    } else if packet.ip.dont_fragment {
         MtuFit::TooBig
     } else {
         MtuFit::NeedsFragmentation

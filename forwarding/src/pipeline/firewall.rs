@@ -137,7 +137,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !is_opening && !groups.all(is_settled) {
             return;
         }
-        if self.state.may_send_icmp_error(env)
+        if self.may_send_icmp_error(packet)
             && build::tcp_reset(&mut self.state.frame_buffer, &packet.ip)
         {
             self.send_generated(interface);

@@ -40,6 +40,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let passes = self.accepts_flooded(interface, packet)
             && session.is_established_and_offloadable()
             && session.svr_state().is_none()
+            && !self.has_local_end(hit)
             && session.ingress_interface(hit.direction) == interface.plan.giid;
         match tcp_segment(&packet.ip) {
             Ok(segment @ (None | Some(SegmentKind::Ack))) if passes => {

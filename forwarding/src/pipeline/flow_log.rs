@@ -2,7 +2,7 @@
 
 use session::policy::RuleLabel;
 use session::{PolicyIngress, Session, Verdict};
-use types::{Direction, DropReason, FlowKey};
+use types::{Direction, DropReason, FlowKey, Protocol};
 use wire::packet::{Frame, parse};
 
 use super::decision::ingress_of;
@@ -11,7 +11,7 @@ use crate::model::plan::PortIndex;
 use crate::state::env::BatchEnv;
 use crate::state::offload::fast_path_usage;
 use crate::state::outbox::Outbox;
-use crate::stats::flow_records::{FlowEvent, FlowRecord};
+use crate::stats::flow_records::{FlowEvent, FlowRecord, echo_request_of};
 use crate::stats::recent_drops::RecentDrop;
 use crate::stats::sessions::Ending;
 
@@ -71,16 +71,26 @@ impl BatchEnv {
         if !self.record_selection.ends {
             return;
         }
+        let mut last_packet_at = session.last_seen();
         let volumes = [Direction::Forward, Direction::Reverse].map(|direction| {
             let mut volume = session.traffic_counts(direction);
             if session.is_offloaded(direction) {
-                volume.add(fast_path_usage(out, session, direction).volume);
+                let usage = fast_path_usage(out, session, direction);
+                volume.add(usage.volume);
+                last_packet_at = last_packet_at.max(usage.last_packet_at.unwrap_or_default());
             }
             volume
         });
         let record = session.record();
         let event = FlowEvent::End(why.unwrap_or(Ending::of_expired_session(&record)), volumes);
-        let record = FlowRecord::of_session(event, record, self.unix_ms);
+        let mut record = FlowRecord::of_session(event, record, self.unix_ms);
+        let idle = self.now.saturating_since(last_packet_at).as_millis();
+        let idle_ms = u64::try_from(idle).unwrap_or(u64::MAX);
+        // The clock may have been set back, or differ from that of the node that opened the session.
+        record.last_packet_unix_ms = self
+            .unix_ms
+            .saturating_sub(idle_ms)
+            .max(record.opened_unix_ms);
         self.counters.flow_log.lock().queue.push(record);
     }
 
@@ -90,11 +100,29 @@ impl BatchEnv {
             && let Some(interface) = self.topology.interface(port)
             && let Ok(Frame::Ip(ip)) = parse(frame)
         {
-            self.log_drop(&ingress_of(interface), &flow_of(&ip), reason);
+            let key = flow_of(&ip);
+            let icmp = match (key.protocol, ip.l4(frame)) {
+                (Protocol::ICMP | Protocol::ICMPV6, &[kind, code, ..])
+                    if !ip.is_later_fragment() =>
+                {
+                    [kind, code]
+                }
+                _ => [0, 0],
+            };
+            self.log_dropped_flow(&ingress_of(interface), (&key, icmp), reason);
         }
     }
 
     pub(super) fn log_drop(&self, from: &PolicyIngress<'_>, key: &FlowKey, reason: DropReason) {
+        self.log_dropped_flow(from, (key, echo_request_of(key.protocol)), reason);
+    }
+
+    fn log_dropped_flow(
+        &self,
+        from: &PolicyIngress<'_>,
+        (key, icmp_type_code): (&FlowKey, [u8; 2]),
+        reason: DropReason,
+    ) {
         let policy = &self.topology.plan.policy;
         let is_transit = !self.topology.is_own(key.dst.ip) || policy.matches_port_forward(key);
         let selection = policy.classify_flow(from, &self.decider().key_for_service_match(key));
@@ -131,7 +159,7 @@ impl BatchEnv {
             log.hits.count_decision(tenant, None);
         }
         if self.record_selection.denials && (is_firewall_drop || DENIAL_REASONS.contains(&reason)) {
-            log.queue.push_denial(&drop);
+            log.queue.push_denial(&drop, icmp_type_code);
         }
         log.drops.add(drop);
     }
@@ -144,7 +172,10 @@ impl BatchEnv {
         is_transit: bool,
     ) -> Option<&'a RuleLabel> {
         let decider = self.decider();
-        let rule = if is_transit {
+        let interface = self.topology.by_giid(from.interface);
+        let redirect = interface.and_then(|it| decider.redirect(it, key)?.to);
+        let key = &redirect.map_or(*key, |dst| FlowKey { dst, ..*key });
+        let rule = if is_transit && redirect.is_none() {
             let delivery = decider.select_delivery(from, key, None);
             let decision = decider.authorize(from.interface, key, &delivery, None);
             decision.map_or_else(|it| it.rule, |it| it.firewall_rule)

@@ -1,13 +1,13 @@
 //! Sends ICMP errors: destination unreachable, time exceeded and packet too big.
 //!
 //! The source is the ingress interface's address of the packet's family, so that traceroute shows the gateway. Each
-//! shard has a rate limit, and counts the errors that it suppresses.
+//! shard has a rate limit per sender, and counts the errors that it suppresses.
 
 use wire::build;
 use wire::icmp::ErrorCause;
 
 use super::{Packet, Pipeline};
-use crate::state::outbox::{Outbox, PipelineStage};
+use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Sends an ICMP error about the unmodified `packet`, if one is allowed.
@@ -18,7 +18,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         // A hairpinned packet has a router address as its source, so there is no host to notify.
         let is_suppressed = env.topology.is_own(packet.ip.src)
-            || packet.stage == PipelineStage::LocalPacket
+            || packet.stage.is_from_local_service()
             || build::icmp_error_allowed(packet.frame, &packet.ip).is_err();
         if is_suppressed {
             return;
@@ -29,7 +29,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             interface.source_for(packet.ip.src).map(|it| it.ip)
         };
         let Some(source) = source else { return };
-        if !self.state.may_send_icmp_error(env) {
+        if !self.may_send_icmp_error(packet) {
             return;
         }
         let scratch = &mut self.state.frame_buffer;

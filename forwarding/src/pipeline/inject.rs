@@ -2,12 +2,15 @@
 
 use std::net::IpAddr;
 
-use types::{DropReason, Endpoint, FlowKey, Hop, MacAddr, Protocol};
-use wire::rewrite;
+use session::FragmentKey;
+use session::fragment::LaterFragmentAction;
+use types::{DropReason, FlowKey, Hop, MacAddr, Protocol};
+use wire::{IpPacket, rewrite};
 
 use super::classify::portless_key;
 use super::egress::mtu_fit;
 use super::ingress::check_addresses;
+use super::local_sessions::translate_packet;
 use super::punt::{finalize_frame, flow_of};
 use super::{Outcome, Packet, Pipeline};
 use crate::io::gso::write_pseudo_header_checksum;
@@ -25,45 +28,102 @@ impl<O: Outbox> Pipeline<'_, O> {
         Outcome::Sent
     }
 
-    /// Routes and sends a local service's packet, setting its source and MAC addresses, for
-    /// [`crate::PuntHandle::send_routed`].
+    /// Routes and sends a local service's packet from a router address, for [`crate::PuntHandle::send_routed`].
     pub(super) fn send_routed(&mut self, packet: &mut Packet<'_>) -> Result<Outcome, DropReason> {
         let (env, ip) = (self.env, packet.ip);
-        let flow = flow_of(&ip);
         // The service's kernel also sends multicast listener reports.
         if ip.dst.is_multicast() {
             return Ok(Outcome::Consumed);
         }
-        let hop = env
-            .next_hop_for_local_packet(&flow)
-            .ok_or(DropReason::NoRoute)?;
-        let egress = env.egress_of(hop)?;
-        let src = if env.topology.is_own(ip.src) {
-            ip.src
-        } else {
-            let source = egress.source_for(ip.dst);
-            source.ok_or(DropReason::NatNoAddress)?.ip
-        };
-        check_addresses(src, ip.dst)?;
-        let own = env.topology.own_address(src);
-        let own = own.ok_or(DropReason::MartianSource)?;
-        if !self.serves_address(own) {
+        check_addresses(ip.src, ip.dst)?;
+        let own = env.topology.own_address(ip.src);
+        if !self.serves_address(own.ok_or(DropReason::MartianSource)?) {
             return Err(DropReason::Standby);
+        }
+        if !env.shared.steering.aliases.is_empty()
+            && let Some(key) = self.flow_of_local_packet(&ip)
+        {
+            return self.send_reply(packet, &key);
+        }
+        self.send_without_session(packet)
+    }
+
+    /// Sends a local service's packet of the flow `key`, which may have been redirected to it.
+    pub(super) fn send_reply(
+        &mut self,
+        packet: &mut Packet<'_>,
+        key: &FlowKey,
+    ) -> Result<Outcome, DropReason> {
+        match self.send_redirected_reply(packet, key)? {
+            Some(outcome) => Ok(outcome),
+            None => self.send_without_session(packet),
+        }
+    }
+
+    /// Routes and sends a local service's packet with its addresses unchanged.
+    fn send_without_session(&mut self, packet: &mut Packet<'_>) -> Result<Outcome, DropReason> {
+        let flow = flow_of(&packet.ip);
+        let hop = self.env.next_hop_for_local_packet(&flow);
+        self.transmit_local(packet, hop.ok_or(DropReason::NoRoute)?, &flow)
+    }
+
+    /// The flow of a local service's packet; `None` for a fragment whose first one is unknown. All such packets enter
+    /// the same shard, in order.
+    pub(super) fn flow_of_local_packet(&mut self, ip: &IpPacket) -> Option<FlowKey> {
+        let Some(fragment) = ip.fragment else {
+            return Some(flow_of(ip));
+        };
+        let datagram = FragmentKey {
+            src: ip.src,
+            dst: ip.dst,
+            id: fragment.id,
+            protocol: ip.protocol,
+        };
+        let (fragments, now) = (&mut self.state.fragments, self.env.now);
+        if !ip.is_later_fragment() {
+            let _else_the_rest_is_unknown = fragments.on_first_fragment(datagram, flow_of(ip), now);
+            return Some(flow_of(ip));
+        }
+        let action = fragments.on_later_fragment(datagram, fragment.offset, now);
+        let LaterFragmentAction::Forward(key) = action else {
+            return None;
+        };
+        Some(key)
+    }
+
+    /// Sends a local service's packet to `hop`, translated to the flow `leaving`. Its TTL is unchanged.
+    pub(super) fn transmit_local(
+        &mut self,
+        packet: &mut Packet<'_>,
+        hop: Hop,
+        leaving: &FlowKey,
+    ) -> Result<Outcome, DropReason> {
+        let env = self.env;
+        let egress = env.egress_of(hop)?;
+        if hop.is_unrouted() {
+            return Err(DropReason::NoRoute);
         }
         let neighbor = NeighborKey::from(hop);
         let Some(known) = env.neighbors.get(&neighbor) else {
             return self.queue_for_neighbor(neighbor, packet);
         };
         finalize_frame(packet)?;
-        if src != ip.src {
-            let source = Endpoint::new(src, flow.src.port);
-            rewrite::translate(packet.frame, &ip, source, flow.dst)?;
+        if flow_of(&packet.ip) != *leaving {
+            translate_packet(packet, leaving)?;
         }
+        let ip = packet.ip;
         if let Offload::Segments(segments) = packet.offload {
-            write_pseudo_header_checksum(packet.frame, &ip, (src, ip.dst), segments)?;
+            write_pseudo_header_checksum(packet.frame, &ip, (ip.src, ip.dst), segments)?;
         }
-        let mac = env.source_mac(egress, egress.mac_for(own.kind, ip.dst));
-        rewrite::set_macs(packet.frame, known.mac_and_mark_used(), mac);
+        let mac = match env.topology.own_address(ip.src) {
+            Some(own) => egress.mac_for(own.kind, ip.dst),
+            None => egress.forwarding_mac(ip.dst),
+        };
+        rewrite::set_macs(
+            packet.frame,
+            known.mac_and_mark_used(),
+            env.source_mac(egress, mac),
+        );
         self.transmit(packet, egress.port, mtu_fit(packet, egress.plan.mtu))?;
         Ok(Outcome::Sent)
     }

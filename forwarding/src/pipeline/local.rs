@@ -5,15 +5,43 @@
 //! (RFC 5382 REQ-4), which also gives scanners no response. On other addresses the sender gets an
 //! error.
 
-use types::DropReason;
+use types::{DropReason, FlowKey};
 use wire::icmp::ErrorCause;
 use wire::{IpPacket, Payload, build, rewrite};
 
+use super::decision::{Decider, ingress_of};
 use super::{Outcome, Packet, Pipeline};
 use crate::io::port::Offload;
 use crate::model::plan::{AddressKind, Interface, OwnAddress};
 use crate::model::scope::is_link_local_v6;
 use crate::state::outbox::Outbox;
+
+impl<'a> Decider<'a> {
+    /// Whether a port forward takes the flow `key`, which is addressed to the router, from the router's own services.
+    ///
+    /// It does not if the sender's routes leave the destination unchanged, unless its access policy denies the sender.
+    pub(crate) fn is_port_forwarded(self, interface: &'a Interface, key: &FlowKey) -> bool {
+        let policy = self.policy();
+        if !policy.matches_port_forward(key) {
+            return false;
+        }
+        let selection = policy.classify_flow(&ingress_of(interface), key);
+        let (tenant, routes) = (selection.tenant, policy.service_routes_for(key));
+        let routes = routes.into_iter().flat_map(|it| it.for_tenant(tenant));
+        let mut translates = routes.map(|it| it.target.is_some());
+        let has_target = translates.clone().any(|it| it);
+        if has_target && translates.all(|it| it) {
+            return true;
+        }
+        let Ok(decision) = self.decide(interface, key) else {
+            let service = selection.service.map(|it| it.service);
+            let rule = service.and_then(|it| it.matching_rule(tenant, key.src.ip));
+            return has_target || rule.is_none_or(|it| !it.allows);
+        };
+        let path = decision.path;
+        path.map_or(has_target, |it| it.destination != key.dst)
+    }
+}
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Handles a packet that is addressed to the router address `own` and has no session.

@@ -29,12 +29,18 @@ mod flow_log;
 mod icmp_errors;
 mod ingress;
 mod inject;
+mod limits;
 mod local;
+mod local_sessions;
 mod migrate;
 mod mss;
 mod multicast;
+mod nat_rules;
 mod offload;
+mod outbound;
+mod outbound_path;
 mod ping;
+mod port_choice;
 mod punt;
 mod return_path;
 mod revalidate;
@@ -126,9 +132,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             Frame::Arp(_) if stage == PipelineStage::LocalFrame => {
                 return Ok(self.send_verbatim(interface, frame));
             }
-            Frame::Arp(_)
-                if matches!(stage, PipelineStage::FromFrr | PipelineStage::LocalPacket) =>
-            {
+            Frame::Arp(_) if stage == PipelineStage::FromFrr || stage.is_from_local_service() => {
                 return Ok(Outcome::Consumed);
             }
             // The heartbeat thread handles these probes. A reply from here would make switches learn the virtual MAC on
@@ -152,6 +156,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             PipelineStage::FromFrr => self.send_from_frr(interface, &mut packet),
             PipelineStage::LocalFrame => Ok(self.send_verbatim(interface, packet.frame)),
             PipelineStage::LocalPacket => self.send_routed(&mut packet),
+            PipelineStage::Outbound(sender) => self.send_outbound(&mut packet, sender),
+            PipelineStage::OutboundFlow(sender, key) => {
+                self.send_outbound_flow(&mut packet, sender, &key)
+            }
+            PipelineStage::RedirectedReply(key) => self.send_reply(&mut packet, &key),
             PipelineStage::Arrived => self.handle_received(interface, &mut packet),
             PipelineStage::Fragment => self.steer_fragment(interface, &mut packet),
             PipelineStage::Flow(key) => self.steer_flow(interface, &mut packet, &key),

@@ -20,7 +20,7 @@ use crate::state::outbox::Outbox;
 use crate::state::punt::PuntService;
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Handles IGMP, MLD and packets to routable groups. Returns `None` for other group frames.
+    /// Handles IGMP, MLD, mDNS and packets to routable groups. Returns `None` for other group frames.
     pub(super) fn handle_multicast(
         &mut self,
         interface: &Interface,
@@ -28,11 +28,15 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Option<Outcome>, DropReason> {
         if wire::membership::is_igmp_or_mld(packet.frame, &packet.ip) {
             let is_query = wire::membership::is_query(packet.frame, &packet.ip);
-            if is_query {
+            if is_query && self.may_notify_neighbors(self.env.sender_of(packet)) {
                 self.out.report_multicast_query(interface.plan.giid);
             }
             let is_taken = self.punt_to_service(PuntService::Membership, interface, packet)?;
             return Ok((is_query || is_taken).then_some(Outcome::Consumed));
+        }
+        if wire::mdns::is_multicast_dns(&packet.ip) {
+            let is_taken = self.punt_to_service(PuntService::Mdns, interface, packet)?;
+            return Ok(is_taken.then_some(Outcome::Consumed));
         }
         if !multicast::is_routable(packet.ip.dst) {
             return Ok(None);
@@ -122,8 +126,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         let sampler = &env.shared.multicast;
         let is_sample = sampler.should_sample(giid, &packet.ip, env.now);
         // Separate limits keep Registers from displacing samples.
-        let (punt, class) = (&env.shared.punt, (PuntService::PimData, is_sample.into()));
-        let admit = || punt.check_rate_limit(class, &interface.plan, env.now);
+        let class = (PuntService::PimData, is_sample.into());
+        let admit = || self.check_punt_rate(class, interface, packet);
         if (is_sample || route.is_some_and(|it| it.is_registering)) && admit().is_ok() {
             let _forwarded_anyway = self.out.punt(giid, packet.frame, packet.offload);
         }

@@ -32,7 +32,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         let is_installed = |session: &Session| self.out.is_offloaded(&entry(session));
         let table = &mut self.state.table;
-        if !plain || !table.try_mark_offloaded(hit, generation, is_installed) {
+        if !plain
+            || !table.try_mark_offloaded(hit, packet.volume().packets, generation, is_installed)
+        {
             return;
         }
         self.state.evict_offloaded(self.out);

@@ -16,7 +16,7 @@ use crate::state::punt::{PuntCandidate, PuntService, PuntVerdict, PuntedFrame};
 
 pub(super) const DHCP_SERVER_PORT: u16 = 67;
 const DHCP_CLIENT_PORT: u16 = 68;
-const DNS_PORT: u16 = 53;
+pub(super) const DNS_PORT: u16 = 53;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Punts routing protocols, DHCP and router solicitations before the session lookup. Returns whether a service took the packet.
@@ -128,15 +128,33 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             env.decider().reply_hop(interface, &flow)?;
         }
-        punt.check_rate_limit((service, class), plan, env.now)?;
+        self.check_punt_rate((service, class), interface, packet)?;
+        let sender = env.sender_of(packet);
         let (frame, offload) = finalize_frame(packet)?;
         let punted = PuntedFrame {
             interface: plan.giid,
             frame: frame.to_vec(),
             offload,
         };
-        let queued = subscriber.queue.offer(punted);
+        let queued = subscriber.offer(sender, punted);
+        env.record_limit_hit(service.resource(), queued.err().flatten());
         queued.map(|()| true).map_err(|_| DropReason::QueueFull)
+    }
+
+    /// Counts `packet` against its sender's rate limit for a service and class.
+    pub(super) fn check_punt_rate(
+        &self,
+        class: (PuntService, u8),
+        interface: &Interface,
+        packet: &Packet<'_>,
+    ) -> Result<(), DropReason> {
+        let (env, sender) = (self.env, self.env.sender_of(packet));
+        let taken = env
+            .shared
+            .punt
+            .check_rate_limit(class, &interface.plan, sender, env.now);
+        env.record_limit_hit(class.0.resource(), taken.err());
+        taken.map_err(|_| DropReason::PuntRateLimited)
     }
 
     fn is_for_this_node(&self, interface: &Interface, ip: &IpPacket) -> bool {
@@ -179,8 +197,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             Protocol::PIM => PuntService::Pim,
             Protocol(_) => PuntService::Ospf,
         };
-        let punt = &self.env.shared.punt;
-        punt.check_rate_limit((service, 0), &interface.plan, self.env.now)?;
+        self.check_punt_rate((service, 0), interface, packet)?;
         let (frame, offload) = finalize_frame(packet)?;
         let queued = self.out.punt(interface.plan.giid, frame, offload);
         queued.map_err(|_| DropReason::QueueFull)

@@ -8,6 +8,7 @@ use types::{Direction, Hop, TcpState};
 use super::{Packet, Pipeline, RevalidationResult};
 use crate::neighbors::table::NeighborKey;
 use crate::state::outbox::Outbox;
+use crate::state::router_sessions::is_outbound;
 use crate::stats::sessions::{Ending, Modification};
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -22,6 +23,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let result = match session.svr_state() {
             Some(_) => self.revalidate_peer_session(slot),
+            None if is_outbound(session) => self.env.revalidate_outbound(session),
             None => self.env.decider().revalidate(&session.into()),
         };
         let modification = match result {
@@ -60,7 +62,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         // The key of an SVR session does not identify the service, and BFD selects its path.
         let session = known.and_then(|hit| self.state.table.get(hit.slot));
         let is_peered = session.is_some_and(|session| session.svr_state().is_some());
-        if is_peered || known.is_some_and(|hit| hit.direction == Direction::Reverse) {
+        if is_peered
+            || packet.stage.is_from_local_service()
+            || known.is_some_and(|hit| hit.direction == Direction::Reverse)
+        {
             return false;
         }
         let ingress = self.env.topology.interface(packet.ingress);

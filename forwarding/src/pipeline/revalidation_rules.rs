@@ -5,6 +5,7 @@
 //! - *Another next hop with the same source address*: it moves.
 //! - *Another source NAT address*: the remote host would not recognize it, so it stays while its next hop is live and its
 //!   service and the rules still permit that hop. Then it ends: the next UDP packet opens a new session, and TCP is reset.
+//!   It ends too if its service-route has `failback` and a preferred path has returned.
 //! - *Its destination or source NAT address is no longer in use*: it ends in the same way.
 
 use std::net::IpAddr;
@@ -89,6 +90,10 @@ impl ExistingSession {
 
 impl<'a> Decider<'a> {
     pub(crate) fn revalidate(self, session: &ExistingSession) -> RevalidationResult {
+        // No policy applies to the router's own sessions.
+        if session.ingress == Giid::ROUTER {
+            return RevalidationResult::Unchanged;
+        }
         let Some(interface) = self.topology.by_giid(session.ingress) else {
             return RevalidationResult::Ended;
         };
@@ -121,7 +126,10 @@ impl<'a> Decider<'a> {
                 return RevalidationResult::Aborted;
             }
             Some(path)
-                if path.is_live && self.has_hop_failed(&decision.verdict, current.forward) =>
+                if path.is_live
+                    && (self.has_hop_failed(&decision.verdict, current.forward)
+                        || path.hops.forward != current.forward
+                            && self.must_fail_back(&decision.verdict, session.current_path())) =>
             {
                 return RevalidationResult::Aborted;
             }
@@ -174,11 +182,16 @@ impl<'a> Decider<'a> {
         let Some(egress) = self.topology.by_giid(giid) else {
             return false;
         };
+        let inside = FlowKey {
+            dst: session.reverse.src,
+            ..session.forward
+        };
         session.source_nat_address().is_none_or(|ip| {
             egress.plan.source_nat && egress.plan.addresses.iter().any(|it| it.ip == ip)
                 || rules.pool_entries(giid).any(|it| it.prefix.contains(&ip))
                 || rules.to_public_address(session.ingress, giid, session.forward.src.ip)
                     == Some(ip)
+                || self.has_rule_for_address((session.ingress, giid), inside, ip)
         })
     }
 }

@@ -100,8 +100,7 @@ impl<'a> Decider<'a> {
     pub(super) fn uplink_hop(self, key: &FlowKey) -> Option<Hop> {
         let best = self.lookup_route(key.dst.ip);
         let is_routed = best.is_some_and(|it| it.prefix.prefix_len() > 0);
-        let routes = self.policy().service_routes_for(key);
-        let routes = routes.filter(|it| !is_routed && !it.has_nat_target())?;
+        let routes = self.outbound_routes(key).filter(|_| !is_routed)?;
         // Later fragments have no port, and must take the same uplink.
         let portless = FlowKey {
             src: Endpoint::new(key.src.ip, 0),
@@ -118,6 +117,19 @@ impl<'a> Decider<'a> {
         let fails = |route| !state.is_path_live(route, hop);
         !state.is_live(hop)
             || matches!(verdict.route, Route::ServiceRoutes(routes) if routes.for_tenant(verdict.tenant).any(fails))
+    }
+
+    /// Whether `current` is on a service-route of the flow that its sessions must now leave for a preferred path.
+    pub(super) fn must_fail_back(self, verdict: &Verdict<'_>, current: CurrentPath) -> bool {
+        let (hop, destination) = (current.hop, current.destination.ip);
+        let paths = &self.routing.next_hops.failback_paths;
+        let is_left = |route: &ServiceRoute| {
+            let mut next_hops = route.next_hops.iter().flatten();
+            paths.contains(&route.path_id(hop))
+                && next_hops.any(|it| it.neighbor(destination) == hop.neighbor)
+        };
+        !paths.is_empty()
+            && matches!(verdict.route, Route::ServiceRoutes(routes) if routes.for_tenant(verdict.tenant).any(is_left))
     }
 
     /// The egress path through the first live next hop of the service-route `route`, or through its first one if all

@@ -21,6 +21,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             return self.forward_flooded(interface, packet, key);
         }
         if let Payload::IcmpError(error) = packet.ip.payload {
+            let known = self.state.table.lookup(key);
+            if let Some(hit) = known.filter(|it| self.has_local_end(*it)) {
+                return self.handle_session_packet(interface, packet, hit, None);
+            }
             return self.forward_icmp_error(interface, packet, &error, key);
         }
         let segment = tcp_segment(&packet.ip)?;
@@ -28,41 +32,61 @@ impl<O: Outbox> Pipeline<'_, O> {
         if let Some(done) = self.handle_peer_packet(interface, packet, key, known) {
             return done;
         }
-        let hit = match known {
-            Some(hit) => {
-                self.check_arrival_interface(hit, interface)?;
-                if self.is_owned_by_peer(hit) {
-                    return self.relay_to_owner_node(interface, packet);
+        if let Some(hit) = known {
+            return self.handle_session_packet(interface, packet, hit, segment);
+        }
+        if let Some(own) = self.env.topology.own_address(packet.ip.dst)
+            && !self.is_hairpin_target(interface, key)
+            && !self.env.decider().is_port_forwarded(interface, key)
+        {
+            return self.handle_local(interface, packet, own);
+        }
+        if self.would_be_owned_by_peer(interface, key) {
+            return self.relay_to_owner_node(interface, packet);
+        }
+        match self.open_session(interface, packet, key, segment) {
+            Ok(Some(hit)) => self.pass_through_session(interface, packet, hit, segment),
+            Ok(None) => Ok(Outcome::Waiting),
+            Err(reason) => {
+                self.record_setup(key.protocol, false);
+                if reason == DropReason::FirewallRejected {
+                    self.send_rejection(interface, packet);
                 }
-                hit
+                Err(reason)
             }
-            None => match self.env.topology.own_address(packet.ip.dst) {
-                Some(own)
-                    if !self.is_hairpin_target(interface, key)
-                        && !self.env.topology.plan.policy.matches_port_forward(key) =>
-                {
-                    return self.handle_local(interface, packet, own);
-                }
-                Some(_) | None if self.would_be_owned_by_peer(interface, key) => {
-                    return self.relay_to_owner_node(interface, packet);
-                }
-                Some(_) | None => match self.open_session(interface, packet, key, segment) {
-                    Ok(Some(hit)) => hit,
-                    Ok(None) => return Ok(Outcome::Waiting),
-                    Err(reason) => {
-                        self.record_setup(key.protocol, false);
-                        if reason == DropReason::FirewallRejected {
-                            self.send_rejection(interface, packet);
-                        }
-                        return Err(reason);
-                    }
-                },
-            },
-        };
+        }
+    }
+
+    /// Processes a packet that matches an existing session, on the node that owns it.
+    fn handle_session_packet(
+        &mut self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+        hit: SessionMatch,
+        segment: Option<SegmentKind>,
+    ) -> Result<Outcome, DropReason> {
+        self.check_arrival_interface(hit, interface)?;
+        if self.is_owned_by_peer(hit) {
+            return self.relay_to_owner_node(interface, packet);
+        }
+        self.pass_through_session(interface, packet, hit, segment)
+    }
+
+    /// Forwards a packet to the other end of its session, which may be a local service.
+    fn pass_through_session(
+        &mut self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+        hit: SessionMatch,
+        segment: Option<SegmentKind>,
+    ) -> Result<Outcome, DropReason> {
+        if self.has_local_end(hit) {
+            return self.deliver_in_session(interface, packet, hit, segment);
+        }
         let came_via_fabric = self.came_via_fabric(interface, packet);
         let outcome = self.forward(packet, hit, segment)?;
         if came_via_fabric && outcome == Outcome::Sent {
-            self.offer_session_to_peer(interface, hit);
+            self.offer_session_to_peer(interface, hit, packet.volume().packets);
         }
         Ok(outcome)
     }

@@ -6,7 +6,9 @@
 use core::cell::Cell;
 use std::net::IpAddr;
 
+use nat::SourcePort;
 use session::Translation;
+use session::policy::PortMode;
 use types::{Direction, DropReason, Endpoint, FlowKey, MacAddr};
 use wire::packet::IcmpError;
 use wire::rewrite;
@@ -14,6 +16,7 @@ use wire::rewrite;
 use super::classify::reply_key;
 use super::decision::SessionPath;
 use super::egress::EgressMode;
+use super::port_choice::SourcePortChoice;
 use super::{Outcome, Packet, Pipeline};
 use crate::model::plan::Interface;
 use crate::state::env::BatchEnv;
@@ -49,12 +52,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         let is_redirected = inside != *key;
         let source = match path.source_nat {
             Some(external) if steering.has_port_blocks(external) => {
-                self.allocate_nat_port(&inside, external)?
+                self.allocate_nat_port_by(&inside, external, path.port_mode)?
             }
-            Some(external) => self.claim_source_port(key, &inside, external)?,
+            Some(external) => self.claim_source_port((key, &inside), external, path.port_mode)?,
             // The two hosts have another session between these ports. Like Linux, give this one another source port.
             None if is_redirected && self.state.table.lookup(&inside.reversed()).is_some() => {
-                self.claim_source_port(key, &inside, key.src.ip)?
+                self.claim_source_port((key, &inside), key.src.ip, PortMode::Keep)?
             }
             None => key.src,
         };
@@ -74,16 +77,22 @@ impl<O: Outbox> Pipeline<'_, O> {
             .release(&Translation::from_keys(forward, reverse));
     }
 
-    /// Claims a source endpoint on an address without port blocks. Keeps the original port unless another session has
-    /// the resulting key.
+    /// Claims a source endpoint on an address without port blocks. Keeps the original or forwarded port unless another
+    /// session has the resulting key.
     fn claim_source_port(
         &self,
-        key: &FlowKey,
-        inside: &FlowKey,
+        (key, inside): (&FlowKey, &FlowKey),
         address: IpAddr,
+        mode: PortMode,
     ) -> Result<Endpoint, DropReason> {
-        let next =
-            |port: &u16| (!key.protocol.is_portless()).then(|| port.wrapping_add(STATIC_PORT_STEP));
+        let choice = SourcePortChoice::new(self.env, inside, address, mode);
+        let (is_portless, forwarded) = (key.protocol.is_portless(), choice.forwarded_port());
+        let first = if choice.source_port() == SourcePort::Replace && !is_portless {
+            rand::random::<u16>().max(FIRST_UNPRIVILEGED_PORT)
+        } else {
+            forwarded.unwrap_or(key.src.port)
+        };
+        let next = |port: &u16| (!is_portless).then(|| port.wrapping_add(STATIC_PORT_STEP));
         let aliases = &self.env.shared.steering.aliases;
         let is_claimed = |source: &Endpoint| {
             let reply = reply_key(inside, *source);
@@ -91,34 +100,51 @@ impl<O: Outbox> Pipeline<'_, O> {
                 && self.state.table.lookup(&reply).is_none()
                 && aliases.insert_if_absent(reply, *inside)
         };
-        core::iter::successors(Some(key.src.port), next)
+        core::iter::successors(Some(first), next)
             .take(STATIC_PORT_TRIES)
-            .filter(|port| *port >= FIRST_UNPRIVILEGED_PORT || *port == key.src.port)
+            .filter(|port| *port >= FIRST_UNPRIVILEGED_PORT || *port == first)
+            .filter(|port| Some(*port) == forwarded || !choice.is_router_port(*port))
             .map(|port| Endpoint::new(address, port))
             .find(is_claimed)
             .ok_or(DropReason::NatConflict)
     }
 
-    /// Allocates a port of `external` for `key.src`. Forwarded ports are used only if no other is left.
+    /// Allocates a port of `external` for `key.src`, and keeps the source port if that is free.
     pub(super) fn allocate_nat_port(
         &mut self,
         key: &FlowKey,
         external: IpAddr,
     ) -> Result<Endpoint, DropReason> {
+        self.allocate_nat_port_by(key, external, PortMode::Keep)
+    }
+
+    /// Allocates a port of `external` for `key.src`. The ports of the router's services, and those that are forwarded to
+    /// other hosts, are used only if no other is left.
+    pub(super) fn allocate_nat_port_by(
+        &mut self,
+        key: &FlowKey,
+        external: IpAddr,
+        mode: PortMode,
+    ) -> Result<Endpoint, DropReason> {
         let env = self.env;
-        let public = |port| Endpoint::new(external, port);
-        let (aliases, policy) = (&env.shared.steering.aliases, &env.topology.plan.policy);
-        let is_unused = |port| aliases.get(&reply_key(key, public(port))).is_none();
-        let has_skipped = Cell::new(false);
+        let choice = SourcePortChoice::new(env, key, external, mode);
+        let (pinned, has_skipped) = (choice.pinned(), Cell::new(false));
+        let is_unused = |port| choice.is_unused(port);
         let is_preferred = |port| {
-            let is_reserved = policy.is_port_reserved(key.protocol, public(port));
+            let is_reserved = choice.is_reserved(port);
             has_skipped.set(has_skipped.get() || is_reserved);
             !is_reserved && is_unused(port)
         };
         let mut nat = env.shared.nat.lock();
-        let mut mapping = nat.map_flow_where(key, external, env.now, is_preferred);
+        if let Some(outside) = pinned
+            && nat.pin_flow(key, outside)
+        {
+            return Ok(outside);
+        }
+        let mut mapping =
+            nat.map_flow_where(key, external, env.now, choice.source_port(), is_preferred);
         if mapping.is_err() && has_skipped.get() {
-            mapping = nat.map_flow_where(key, external, env.now, is_unused);
+            mapping = nat.map_flow_where(key, external, env.now, SourcePort::Replace, is_unused);
         }
         let wants_blocks = nat.take_port_shortage();
         drop(nat);

@@ -50,6 +50,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if let Some(elsewhere) = self.hand_to_shard(home, packet, PipelineStage::Fragment)? {
             return Ok(elsewhere);
         }
+        self.check_fragment_share(&datagram, packet)?;
         let (fragments, now) = (&mut self.state.fragments, self.env.now);
         let key = if packet.ip.is_later_fragment() {
             match fragments.on_later_fragment(datagram, fragment.offset, now) {
@@ -101,11 +102,13 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Outcome, DropReason> {
         let mut held = packet.to_owned_frame(PipelineStage::Fragment);
         held.offload = Offload::None;
-        if self.state.held_fragments.hold(datagram, held) {
-            Ok(Outcome::Waiting)
-        } else {
-            Err(DropReason::FragmentTableFull)
-        }
+        let sender = self.env.sender_of(packet);
+        let queued = self.state.held_fragments.hold(datagram, held, sender);
+        self.env
+            .record_limit_hit(types::Resource::Fragments, queued.err().flatten());
+        queued
+            .map(|()| Outcome::Waiting)
+            .map_err(|_| DropReason::FragmentTableFull)
     }
 
     /// Resumes the fragments that arrived before the first fragment of `datagram`.

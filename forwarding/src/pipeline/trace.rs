@@ -10,6 +10,8 @@ use super::admission::drop_reason_of;
 use super::classify::reply_key;
 use super::decision::{CurrentPath, SessionDecision, SessionPath, ingress_of};
 use super::ingress::check_addresses;
+use super::nat_rules::Redirect;
+use super::port_choice::SourcePortChoice;
 use crate::model::plan::{AddressKind, Interface, OwnAddress, Topology};
 use crate::model::trace::{NextHopState, Trace, TraceQuery, TraceRoute};
 use crate::state::env::BatchEnv;
@@ -42,11 +44,26 @@ impl<O: Outbox> Pipeline<'_, O> {
             session: known.and_then(|hit| Some(self.state.table.get(hit.slot)?.id())),
             ..Trace::default()
         };
+        let is_reply = known.is_some_and(|hit| hit.direction == types::Direction::Reverse);
+        if let Some(redirect) = env.decider().redirect(interface, key).filter(|_| !is_reply) {
+            trace.is_local = true;
+            let result = self.trace_redirect(interface, key, redirect, &mut trace);
+            trace.drop_reason = result.err();
+            return Some(trace);
+        }
         let own = env.topology.own_address(key.dst.ip);
         let hop = match (known.filter(|_| query.candidate.is_none()), own) {
+            (Some(hit), _) if self.has_local_end(hit) => {
+                let session = self.state.table.get(hit.slot);
+                trace.service = session.map(|it| it.service().clone());
+                trace.drop_reason = self.check_arrival_interface(hit, interface).err();
+                trace.is_local = true;
+                return Some(trace);
+            }
             (Some(hit), _) => self.trace_session(interface, hit, &mut trace),
             (None, Some(own))
-                if !self.is_hairpin_target(interface, key) && !policy.matches_port_forward(key) =>
+                if !self.is_hairpin_target(interface, key)
+                    && !env.decider().is_port_forwarded(interface, key) =>
             {
                 trace.drop_reason = env.trace_local(interface, key, own, &mut trace).err();
                 trace.is_local = true;
@@ -90,6 +107,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         {
             trace.rule = Some(decision.verdict.rule.text.clone());
             trace.route = self.env.trace_route(&decision, &key);
+            // A session keeps its translation when a later rule would give it another.
+            let address = session.source_nat_mapping().map(|(_, outside)| outside.ip);
+            let path = decision.path.ok().filter(|it| it.source_nat == address);
+            trace.nat_rule = path.and_then(|it| it.nat_rule);
         }
         if let Some(peered) = session.svr_state() {
             trace.route = Some(TraceRoute::Peer {
@@ -102,6 +123,33 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let hop = session.hop(hit.direction);
         Ok((hop, self.env.routing.next_hops.is_live(hop)))
+    }
+
+    /// Fills `trace` for a flow that a NAT rule redirects to the router.
+    fn trace_redirect(
+        &mut self,
+        interface: &Interface,
+        key: &FlowKey,
+        redirect: Redirect<'_>,
+        trace: &mut Trace,
+    ) -> Result<(), DropReason> {
+        let env = self.env;
+        trace.nat_rule = Some(redirect.rule.number);
+        trace.nat_destination = redirect.to;
+        check_addresses(key.src.ip, key.dst.ip)?;
+        if env.topology.is_own(key.src.ip) {
+            return Err(DropReason::MartianSource);
+        }
+        let decision = env.decider().decide(interface, key);
+        let decision =
+            decision.inspect_err(|it| trace.rule = it.rule.map(|it| it.label.text.clone()))?;
+        let dst = decision.path?.destination;
+        if trace.session.is_none() {
+            self.check_session_limits(key)?;
+        }
+        let own = env.topology.own_address(dst.ip);
+        let own = own.ok_or(DropReason::NatNoAddress)?;
+        env.trace_local(interface, &FlowKey { dst, ..*key }, own, trace)
     }
 
     /// Fills `trace` for a new transit flow, with the checks of [`Pipeline::open_session`] in the same order. Returns
@@ -153,6 +201,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         trace.route = env.trace_route(&decision, key);
         let path = decision.path?;
+        trace.nat_rule = path.nat_rule;
         trace.nat_source = path.source_nat;
         trace.nat_destination = Some(path.destination).filter(|it| *it != key.dst);
         if trace.session.is_none() {
@@ -172,7 +221,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some(external) = path.source_nat else {
             return Ok(());
         };
-        let (shared, dst, now) = (&self.env.shared, path.destination, self.env.now);
+        let (shared, dst) = (&self.env.shared, path.destination);
         let inside = FlowKey { dst, ..*key };
         if !shared.steering.has_port_blocks(external) {
             let reply = reply_key(&inside, Endpoint::new(external, 0));
@@ -180,7 +229,8 @@ impl<O: Outbox> Pipeline<'_, O> {
                 key.protocol.is_portless() && shared.steering.aliases.get(&reply).is_some();
             return (!is_taken).then_some(()).ok_or(DropReason::NatConflict);
         }
-        let checked = shared.nat.lock().check_flow(&inside, external, now);
+        let checked =
+            SourcePortChoice::new(self.env, &inside, external, path.port_mode).check_available();
         if checked == Err(DropReason::NatExhausted)
             && self.can_evict(&inside, Shortage::NatPorts(external))
         {

@@ -7,6 +7,7 @@
 mod expiry;
 mod first_packets;
 pub(crate) mod flows;
+mod merged;
 mod migrate;
 pub(crate) mod replicate;
 mod revalidate;
@@ -21,6 +22,7 @@ use types::{DropReason, ForwardingState, Giid, GroupId, Instant, PerGroup};
 use wire::icmp::ErrorCause;
 use wire::packet::{Frame, parse};
 
+use crate::io::port::Offload;
 use crate::model::plan::{PortIndex, Topology};
 use crate::neighbors::table::NeighborKey;
 use crate::pipeline::{Outcome, Packet, Pipeline};
@@ -76,9 +78,10 @@ impl Shard {
         new
     }
 
-    /// Sets the session table's limits to this shard's share of the node-wide limits.
+    /// Sets the limits of the session table and of neighbour resolution to this shard's share of the node-wide limits.
     pub(crate) fn apply_limits(&mut self) {
         let (limits, shards) = (self.env.topology.plan.limits, self.state.shard_count);
+        self.state.awaiting_neighbor.set_shard_count(shards);
         self.state.table.set_limits(types::SessionLimits {
             max_sessions: per_shard_limit(limits.max_sessions, shards),
             max_per_host: limits
@@ -119,6 +122,11 @@ impl Shard {
         input: InputFrame<'_>,
         out: &mut impl Outbox,
     ) -> Result<Outcome, DropReason> {
+        if let Offload::Segments(segments) = input.offload
+            && let Some(result) = self.process_split(&input, segments, out)
+        {
+            return result;
+        }
         let result = self.count_and_process(input, out);
         self.drain_follow_ups(out);
         result
@@ -205,7 +213,8 @@ impl Shard {
         input: InputFrame<'_>,
         out: &mut impl Outbox,
     ) -> Result<Outcome, DropReason> {
-        self.env.counters.frames_processed.add(1);
+        let packets = input.offload.wire_counts(input.frame).packets;
+        self.env.counters.frames_processed.add(packets);
         self.run_pipeline(input, out)
     }
 
@@ -219,7 +228,8 @@ impl Shard {
         let result = self.pipeline(out).run(InputFrame { frame, ..input });
         self.state.evict_offloaded(out);
         if let Err(reason) = result {
-            self.env.counters.drops.count(reason);
+            let packets = input.offload.wire_counts(frame).packets;
+            self.env.counters.drops.add(reason, packets);
             self.env.log_dropped_frame(ingress, frame, reason);
         }
         result

@@ -2,6 +2,7 @@
 
 use ahash::HashMap;
 use session::FragmentKey;
+use types::{FairShares, Host, Sender};
 
 use crate::state::unresolved::UnresolvedFrame;
 
@@ -9,36 +10,58 @@ use crate::state::unresolved::UnresolvedFrame;
 const MAX_HELD_PER_DATAGRAM: usize = 48;
 const MAX_HELD_PER_SHARD: usize = 1024;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct HeldFragments {
-    datagrams: HashMap<FragmentKey, Vec<UnresolvedFrame>>,
-    count: usize,
+    datagrams: HashMap<FragmentKey, Vec<(Sender, UnresolvedFrame)>>,
+    shares: FairShares,
+}
+
+impl Default for HeldFragments {
+    fn default() -> Self {
+        Self {
+            datagrams: HashMap::default(),
+            shares: FairShares::new(MAX_HELD_PER_SHARD),
+        }
+    }
 }
 
 impl HeldFragments {
-    /// Stores a fragment until its datagram's first fragment arrives. Returns `false` if a limit is reached.
-    pub(crate) fn hold(&mut self, datagram: FragmentKey, fragment: UnresolvedFrame) -> bool {
-        if self.count >= MAX_HELD_PER_SHARD {
-            return false;
+    /// Checks whether `sender` has space for another fragment. The error names the host that holds too many.
+    pub(crate) fn check(&self, sender: Sender) -> Result<(), Host> {
+        self.shares.check(sender)
+    }
+
+    /// Stores a fragment until its datagram's first fragment arrives. The error names the host that holds too many, or
+    /// none if the datagram has too many.
+    pub(crate) fn hold(
+        &mut self,
+        datagram: FragmentKey,
+        fragment: UnresolvedFrame,
+        sender: Sender,
+    ) -> Result<(), Option<Host>> {
+        if self.datagrams.get(&datagram).map_or(0, Vec::len) >= MAX_HELD_PER_DATAGRAM {
+            return Err(None);
         }
-        let waiting = self.datagrams.entry(datagram).or_default();
-        if waiting.len() >= MAX_HELD_PER_DATAGRAM {
-            return false;
-        }
-        waiting.push(fragment);
-        self.count += 1;
-        true
+        self.shares.acquire(sender)?;
+        self.datagrams
+            .entry(datagram)
+            .or_default()
+            .push((sender, fragment));
+        Ok(())
     }
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut UnresolvedFrame> {
-        self.datagrams.values_mut().flatten()
+        self.datagrams.values_mut().flatten().map(|it| &mut it.1)
     }
 
     /// Removes and returns the fragments of a datagram, in arrival order.
     pub(crate) fn take(&mut self, datagram: &FragmentKey) -> Vec<UnresolvedFrame> {
         let taken = self.datagrams.remove(datagram).unwrap_or_default();
-        self.count -= taken.len();
-        taken
+        let release = |(sender, fragment)| {
+            self.shares.release(sender);
+            fragment
+        };
+        taken.into_iter().map(release).collect()
     }
 }
 
@@ -65,14 +88,19 @@ mod tests {
             offload: Offload::None,
             stage: PipelineStage::Fragment,
         };
+        let sender = Sender {
+            interface: types::Giid(1),
+            mac: types::MacAddr([2, 0, 0, 0, 0, 9]),
+            ip: datagram(1).src,
+        };
         let mut held = HeldFragments::default();
-        let kept = (0..100).filter(|mark| held.hold(datagram(1), fragment(*mark)));
+        let kept = (0..100).filter(|mark| held.hold(datagram(1), fragment(*mark), sender).is_ok());
         assert_eq!(kept.count(), MAX_HELD_PER_DATAGRAM);
-        assert!(held.hold(datagram(2), fragment(7)));
+        assert_eq!(held.hold(datagram(2), fragment(7), sender), Ok(()));
 
         let marks: Vec<_> = held.take(&datagram(1)).iter().map(|f| f.frame[0]).collect();
         assert_eq!(marks, (0..48).collect::<Vec<_>>());
         assert!(held.take(&datagram(1)).is_empty());
-        assert_eq!(held.count, 1);
+        assert_eq!(held.shares.used(), 1);
     }
 }

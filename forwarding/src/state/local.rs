@@ -7,7 +7,7 @@ use std::time::Duration;
 use ahash::RandomState;
 use session::table::{MigratingSession, SessionTable};
 use session::{FragmentLimits, FragmentTracker, SessionIdGenerator};
-use types::{DropReason, Epoch, Instant, PerGroup, Rate, SessionRecord, TokenBucket};
+use types::{Epoch, Instant, PerGroup, SenderLimiter, SessionRecord};
 
 use crate::model::plan::Plan;
 use crate::state::env::BatchEnv;
@@ -23,9 +23,6 @@ use crate::state::svr::SvrState;
 use crate::state::unresolved::{ResolutionQueue, UnresolvedFrame};
 use crate::stats::orphans::RecentConnections;
 use crate::stats::sessions::PendingSetupTiming;
-
-/// The rate limit for a shard's ICMP errors: 1,000 per second, as on many routers, with a burst of 100.
-const ICMP_ERROR_RATE: Rate = Rate::per_second(1_000, 100);
 
 /// How many fragmented datagrams a shard tracks, and for how long (RFC 4963: longer than any real reassembly takes).
 const FRAGMENT_LIMITS: FragmentLimits = FragmentLimits {
@@ -62,7 +59,8 @@ pub(crate) struct ShardState {
     pub(crate) tcp_without_session: RecentConnections,
     /// TCP connections that this shard ended because their uplink failed.
     pub(crate) aborted_connections: RecentConnections,
-    icmp_limiter: TokenBucket,
+    pub(crate) icmp_limiter: SenderLimiter,
+    pub(crate) neighbor_message_limiter: SenderLimiter,
     pub(crate) svr: SvrState,
     /// The buffer in which locally generated frames are built.
     pub(crate) frame_buffer: Vec<u8>,
@@ -82,16 +80,6 @@ pub(crate) struct ShardState {
 }
 
 impl ShardState {
-    /// Applies the rate limit for ICMP errors and similar replies, and returns whether one may be sent now (RFC 1812
-    /// §4.3.2.8, RFC 4443 §2.4 (f)). Counts a drop if not.
-    pub(crate) fn may_send_icmp_error(&mut self, env: &BatchEnv) -> bool {
-        let is_allowed = self.icmp_limiter.take(ICMP_ERROR_RATE, env.now);
-        if !is_allowed {
-            env.counters.drops.count(DropReason::IcmpRateLimited);
-        }
-        is_allowed
-    }
-
     /// Releases the NAT ports and steering aliases of `ended_sessions`, and empties that list.
     pub(crate) fn release_ended_translations(&mut self, env: &BatchEnv) {
         let ended = &mut self.ended_sessions;
@@ -119,7 +107,8 @@ impl ShardState {
             session_ids: SessionIdGenerator::new(plan.node, shared.next_shard_number(), plan.seed),
             tcp_without_session: RecentConnections::new(hasher(3)),
             aborted_connections: RecentConnections::new(hasher(4)),
-            icmp_limiter: TokenBucket::default(),
+            icmp_limiter: SenderLimiter::default(),
+            neighbor_message_limiter: SenderLimiter::default(),
             svr: SvrState::new(plan.node, salt),
             frame_buffer: Vec::with_capacity(2048),
             follow_up_frames: VecDeque::new(),

@@ -13,6 +13,7 @@ pub mod outbox;
 pub(crate) mod punt;
 mod replication;
 mod revalidation;
+pub(crate) mod router_sessions;
 pub mod shared;
 pub mod steering;
 pub(crate) mod svr;

@@ -11,6 +11,7 @@ use crate::fast_path::FlowEntry;
 use crate::state::env::BatchEnv;
 use crate::state::local::ShardState;
 use crate::state::outbox::Outbox;
+use crate::state::router_sessions::is_redirected;
 
 impl ShardState {
     /// Offloads a replicated session, so that the fast path forwards it from the first packet after a takeover.
@@ -32,7 +33,7 @@ impl ShardState {
             };
             // A router address as the destination means hairpinning, which only a session processor can do.
             let is_hairpin = env.topology.is_own(egress_key.dst.ip);
-            if is_hairpin || hop.is_unrouted() {
+            if is_hairpin || hop.is_unrouted() || is_redirected(&env.topology, session) {
                 continue;
             }
             if self.table.offload_replicated(slot, direction, generation) {

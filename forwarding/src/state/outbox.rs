@@ -10,6 +10,7 @@ use crate::fast_path::FlowEntry;
 use crate::io::port::Offload;
 use crate::model::plan::PortIndex;
 use crate::neighbors::conflicts::AddressConflict;
+use crate::state::router_sessions::Outbound;
 use crate::state::steering::ShardIndex;
 
 /// The point at which a frame enters or resumes a shard's pipeline.
@@ -39,6 +40,25 @@ pub enum PipelineStage {
     LocalPacket,
     /// A complete frame from a local service, to be sent on its interface.
     LocalFrame,
+    /// An IP packet from a local service that opens flows of its own.
+    Outbound(Outbound),
+    /// A packet of such a flow, which was handed to the shard that owns it.
+    OutboundFlow(Outbound, FlowKey),
+    /// A local service's reply in a flow that was redirected to it, handed to the shard that owns the session.
+    RedirectedReply(FlowKey),
+}
+
+impl PipelineStage {
+    /// Whether the frame is an IP packet that a local service has sent.
+    pub(crate) const fn is_from_local_service(self) -> bool {
+        matches!(
+            self,
+            Self::LocalPacket
+                | Self::Outbound(_)
+                | Self::OutboundFlow(..)
+                | Self::RedirectedReply(_)
+        )
+    }
 }
 
 /// A borrowed frame with its ingress metadata, as a shard receives it.

@@ -8,18 +8,19 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use runtime::mailbox::mailbox;
 use runtime::{Mailbox, MailboxSender};
-use types::{DropReason, Giid, Instant, Name, Rate, TokenBucket};
+use types::{FairShares, Giid, Host, Instant, Name, Resource, Sender, SenderLimiter};
 use wire::IpPacket;
 
 use crate::io::port::Offload;
 use crate::model::plan::InterfacePlan;
 
-/// The maximum number of punted frames queued for one local service. Further ones are dropped as `queue-full`.
-const QUEUE_LEN: usize = 2_048;
+/// The maximum number of punted frames queued for one local service. Frames beyond their sender's share are dropped as
+/// `queue-full`.
+const QUEUE_LEN: usize = 4_096;
 /// The minimum interval between warnings about the same exceeded punt rate limit.
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
-/// A local service to which the data plane punts packets. Each has its own rate limit on each interface.
+/// A local service to which the data plane punts packets. Each has its own rate limit for each sender.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum PuntService {
     /// BGP, for FRR.
@@ -34,6 +35,8 @@ pub enum PuntService {
     PimData,
     /// IGMP and MLD messages, for multicast group membership.
     Membership,
+    /// Multicast DNS, for the relay.
+    Mdns,
     /// Router solicitations.
     RouterDiscovery,
     /// The DHCP server or relay, which receives IPv4 UDP to port 67 with any addresses.
@@ -50,17 +53,38 @@ pub enum PuntService {
 }
 
 impl PuntService {
-    /// The service's punt rate limit on each interface: packets per second, and the burst size.
+    /// The resource under which a host that exceeds the service's limits is reported.
+    pub(crate) const fn resource(self) -> Resource {
+        match self {
+            Self::DhcpServer => Resource::DhcpMessages,
+            Self::Dns => Resource::DnsQueries,
+            Self::Mdns => Resource::MdnsMessages,
+            Self::Bgp
+            | Self::Ospf
+            | Self::Bfd
+            | Self::Pim
+            | Self::PimData
+            | Self::Membership
+            | Self::RouterDiscovery
+            | Self::DhcpClient
+            | Self::Host
+            | Self::OutboundClient => Resource::PuntedPackets,
+        }
+    }
+
+    /// The service's punt rate limit for one source address: packets per second, and the burst size. See
+    /// [`SenderLimiter`] for the limits of a MAC address and an interface.
     pub const fn rate_and_burst(self) -> (u32, u32) {
         match self {
             Self::Bgp | Self::OutboundClient => (50_000, 2_000),
             Self::Ospf | Self::Pim | Self::PimData => (10_000, 500),
             Self::Bfd => (10_000, 200),
             Self::RouterDiscovery => (100, 50),
+            Self::Mdns => (200, 200),
             Self::Membership => (1_000, 1_024),
             Self::DhcpServer => (1_000, 500),
             Self::DhcpClient => (100, 100),
-            Self::Dns => (5_000, 500),
+            Self::Dns => (250_000, 2_000),
             Self::Host => (20_000, 500),
         }
     }
@@ -122,12 +146,25 @@ type PuntFilter = dyn Fn(&PuntCandidate<'_>) -> PuntVerdict + Send + Sync;
 #[derive(Clone)]
 pub(crate) struct Subscriber {
     pub(crate) filter: Arc<PuntFilter>,
-    pub(crate) queue: MailboxSender<PuntedFrame>,
+    pub(crate) queue: MailboxSender<(Sender, PuntedFrame)>,
+    shares: Arc<Mutex<FairShares>>,
 }
 
+impl Subscriber {
+    /// Queues a frame for the service. The error names the host that has used its share of the queue, or none if the
+    /// service has ended.
+    pub(crate) fn offer(&self, sender: Sender, frame: PuntedFrame) -> Result<(), Option<Host>> {
+        self.shares.lock().acquire(sender)?;
+        self.queue.offer((sender, frame)).map_err(|_| {
+            self.shares.lock().release(sender);
+            None
+        })
+    }
+}
+
+#[derive(Default)]
 struct PuntRateLimiter {
-    rate: Rate,
-    tokens: TokenBucket,
+    senders: SenderLimiter,
     next_warning_at: Instant,
 }
 
@@ -147,33 +184,31 @@ impl PuntPath {
             service,
             queue,
             frames,
+            shares: Arc::new(Mutex::new(FairShares::new(QUEUE_LEN))),
         }
     }
 
-    /// Counts one packet against the rate limit of a service's class on `interface`. Fails if the limit is exceeded.
+    /// Counts one packet against the rate limit of a service's class on `interface`. The error names the host that
+    /// exceeds it.
     pub(crate) fn check_rate_limit(
         &self,
         (service, class): (PuntService, u8),
         interface: &InterfacePlan,
+        sender: Sender,
         now: Instant,
-    ) -> Result<(), DropReason> {
-        let (per_second, burst) = service.rate_and_burst();
+    ) -> Result<(), Host> {
+        let limit @ (per_second, _) = service.rate_and_burst();
         let mut buckets = self.buckets.lock();
-        let entry = buckets.entry((service, class, interface.giid));
-        let bucket = entry.or_insert_with(|| PuntRateLimiter {
-            rate: Rate::per_second(per_second, burst),
-            tokens: TokenBucket::default(),
-            next_warning_at: now,
-        });
-        if bucket.tokens.take(bucket.rate, now) {
+        let bucket = buckets.entry((service, class, interface.giid)).or_default();
+        let Err(host) = bucket.senders.take(sender, limit, now) else {
             return Ok(());
-        }
+        };
         if now >= bucket.next_warning_at {
             bucket.next_warning_at = now + LOG_INTERVAL;
             drop(buckets);
-            tracing::warn!(?service, interface = %interface.name, per_second, "packets for a local service exceed its rate limit");
+            tracing::warn!(?service, interface = %interface.name, %host, per_second, "packets for a local service exceed its rate limit");
         }
-        Err(DropReason::PuntRateLimited)
+        Err(host)
     }
 }
 
@@ -181,8 +216,9 @@ impl PuntPath {
 pub struct Subscription {
     path: Arc<PuntPath>,
     service: PuntService,
-    queue: MailboxSender<PuntedFrame>,
-    frames: Mailbox<PuntedFrame>,
+    queue: MailboxSender<(Sender, PuntedFrame)>,
+    frames: Mailbox<(Sender, PuntedFrame)>,
+    shares: Arc<Mutex<FairShares>>,
 }
 
 impl Subscription {
@@ -194,6 +230,7 @@ impl Subscription {
         let subscriber = Subscriber {
             filter: Arc::new(filter),
             queue: self.queue.clone(),
+            shares: Arc::clone(&self.shares),
         };
         self.path.subscribers.rcu(|subscribers| {
             let mut subscribers = BTreeMap::clone(subscribers);
@@ -205,7 +242,7 @@ impl Subscription {
     /// Waits for a frame. Cancel safe.
     pub async fn next(&mut self) -> PuntedFrame {
         match self.frames.next().await {
-            Some(frame) => frame,
+            Some(queued) => self.release(queued),
             // `self.queue` keeps the queue open.
             None => std::future::pending().await,
         }
@@ -213,6 +250,11 @@ impl Subscription {
 
     /// Returns a frame if one is queued.
     pub fn try_next(&mut self) -> Option<PuntedFrame> {
-        self.frames.try_next()
+        self.frames.try_next().map(|it| self.release(it))
+    }
+
+    fn release(&self, (sender, frame): (Sender, PuntedFrame)) -> PuntedFrame {
+        self.shares.lock().release(sender);
+        frame
     }
 }

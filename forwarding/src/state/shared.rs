@@ -53,6 +53,8 @@ pub struct SharedState {
     pub(crate) inherited_peers: PeersWithReplicatedSessions,
     /// Subscribers and rate limits of local services.
     pub punt: Arc<PuntPath>,
+    /// The hosts that have reached a limit of the data plane.
+    pub limit_hits: types::LimitHits,
     pub(crate) punt_queues: ArcSwap<BTreeMap<Giid, PuntQueue>>,
     /// The interfaces on which the standby peer has a verified link, as set by
     /// [`crate::FabricHandle::set_peer_verified_interfaces`].
@@ -102,6 +104,7 @@ impl SharedState {
             max_wall_clock_offset_ms: AtomicU64::new(0),
             inherited_peers: PeersWithReplicatedSessions::default(),
             punt: Arc::default(),
+            limit_hits: types::LimitHits::default(),
             punt_queues: ArcSwap::default(),
             peer_verified_interfaces: Mutex::default(),
             buffer_pool: BufferPool::default(),

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use ahash::RandomState;
 use arc_swap::ArcSwap;
-use nat::Directory;
+use nat::{Directory, PortBlock};
 use svr::waypoint::HashBucket;
 use types::{Endpoint, FlowKey};
 
@@ -138,9 +138,11 @@ impl Steering {
         self.nat_directory.load().inside_endpoint_of_reply(key)
     }
 
-    /// Whether any inside endpoint is mapped to the destination of `key`.
+    /// Whether any inside endpoint is mapped to the destination of `key`, for hairpinning. A well-known port always
+    /// addresses the router itself.
     pub fn is_mapped(&self, key: &FlowKey) -> bool {
-        self.nat_directory.load().is_mapped(key.protocol, key.dst)
+        PortBlock::containing(key.dst.port).is_some()
+            && self.nat_directory.load().is_mapped(key.protocol, key.dst)
     }
 
     /// The shard that tracks a fragmented datagram. It is chosen without ports, which only the first fragment has.

@@ -1,14 +1,14 @@
 //! Queues frames until their next hop's MAC address is resolved.
 //!
 //! Frames are stored unmodified. After resolution they go through the pipeline again; on failure, the ICMP error quotes
-//! the sender's original packet. The queue is bounded per neighbour and in total, and overflow is dropped as
-//! `neighbor-pending`.
+//! the sender's original packet. The queue is bounded per neighbour, and each sender gets a share of the frames and
+//! of the neighbours. Overflow is dropped as `neighbor-pending`.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use ahash::HashMap;
-use types::Instant;
+use types::{FairShares, Host, Instant, Sender};
 
 use crate::io::port::Offload;
 use crate::model::plan::PortIndex;
@@ -18,6 +18,8 @@ use crate::state::outbox::PipelineStage;
 const MAX_FRAMES_PER_NEIGHBOR: usize = 64;
 /// The maximum number of queued frames per shard.
 const MAX_QUEUED_FRAMES: usize = 2048;
+/// The number of neighbours that a shard may resolve at once, however many shards divide the cache's limit.
+const MIN_NEIGHBORS_PER_SHARD: usize = 48;
 /// A neighbour is considered unreachable this long after its first frame was queued, in case no failure is reported.
 /// Resolution takes three solicitations, one second apart (RFC 4861 §7.2.2).
 const RESOLUTION_TIMEOUT: Duration = Duration::from_secs(4);
@@ -33,42 +35,65 @@ pub(crate) struct UnresolvedFrame {
 }
 
 /// The frames that wait for neighbour resolution, by neighbour.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct ResolutionQueue {
     neighbors: HashMap<NeighborKey, NeighborQueue>,
-    frame_count: usize,
+    frame_shares: FairShares,
+    /// This shard's part of the neighbour cache's incomplete entries, which no sender can therefore use up.
+    neighbor_shares: FairShares,
 }
 
 #[derive(Debug)]
 struct NeighborQueue {
-    frames: VecDeque<UnresolvedFrame>,
+    /// The sender of the first frame, to which the resolution is charged.
+    requester: Sender,
+    frames: VecDeque<(Sender, UnresolvedFrame)>,
     expires_at: Instant,
 }
 
+impl Default for ResolutionQueue {
+    fn default() -> Self {
+        Self {
+            neighbors: HashMap::default(),
+            frame_shares: FairShares::new(MAX_QUEUED_FRAMES),
+            neighbor_shares: FairShares::new(neighbor::Settings::MAX_INCOMPLETE),
+        }
+    }
+}
+
 impl ResolutionQueue {
-    /// Queues a frame. Returns whether it is the neighbour's first, so that resolution must be requested; `None` if a
-    /// limit is reached.
+    pub(crate) fn set_shard_count(&mut self, shards: usize) {
+        let part = neighbor::Settings::MAX_INCOMPLETE / shards.max(1);
+        self.neighbor_shares
+            .set_capacity(part.max(MIN_NEIGHBORS_PER_SHARD));
+    }
+
+    /// Queues a frame. Returns whether it is the neighbour's first, so that resolution must be requested. The error names
+    /// the host that has used its share, or none if the neighbour has too many frames.
     pub(crate) fn hold(
         &mut self,
         neighbor: NeighborKey,
         held: UnresolvedFrame,
+        sender: Sender,
         now: Instant,
-    ) -> Option<bool> {
-        if self.frame_count >= MAX_QUEUED_FRAMES {
-            return None;
+    ) -> Result<bool, Option<Host>> {
+        self.frame_shares.check(sender)?;
+        match self.neighbors.get(&neighbor) {
+            Some(queue) if queue.frames.len() >= MAX_FRAMES_PER_NEIGHBOR => return Err(None),
+            Some(_) => {}
+            None => self.neighbor_shares.acquire(sender)?,
         }
-        let is_first = !self.neighbors.contains_key(&neighbor);
-        let entry = self.neighbors.entry(neighbor);
-        let queue = entry.or_insert_with(|| NeighborQueue {
-            frames: VecDeque::with_capacity(4),
-            expires_at: now + RESOLUTION_TIMEOUT,
-        });
-        if queue.frames.len() >= MAX_FRAMES_PER_NEIGHBOR {
-            return None;
-        }
-        queue.frames.push_back(held);
-        self.frame_count += 1;
-        Some(is_first)
+        self.frame_shares.acquire(sender)?;
+        let queue = self
+            .neighbors
+            .entry(neighbor)
+            .or_insert_with(|| NeighborQueue {
+                requester: sender,
+                frames: VecDeque::with_capacity(4),
+                expires_at: now + RESOLUTION_TIMEOUT,
+            });
+        queue.frames.push_back((sender, held));
+        Ok(queue.frames.len() == 1)
     }
 
     /// Removes and returns the frames of all neighbours for which `is_known` is true.
@@ -101,15 +126,16 @@ impl ResolutionQueue {
     }
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut UnresolvedFrame> {
-        self.neighbors.values_mut().flat_map(|it| &mut it.frames)
+        let frames = self.neighbors.values_mut().flat_map(|it| &mut it.frames);
+        frames.map(|it| &mut it.1)
     }
 
     pub(crate) const fn len(&self) -> usize {
-        self.frame_count
+        self.frame_shares.used()
     }
 
     pub(crate) const fn is_empty(&self) -> bool {
-        self.frame_count == 0
+        self.len() == 0
     }
 
     fn take_matching(
@@ -118,9 +144,12 @@ impl ResolutionQueue {
     ) -> Vec<(NeighborKey, UnresolvedFrame)> {
         let mut taken = Vec::new();
         for (neighbor, queue) in self.neighbors.extract_if(|key, queue| wanted(key, queue)) {
-            taken.extend(queue.frames.into_iter().map(|held| (neighbor, held)));
+            self.neighbor_shares.release(queue.requester);
+            for (sender, held) in queue.frames {
+                self.frame_shares.release(sender);
+                taken.push((neighbor, held));
+            }
         }
-        self.frame_count -= taken.len();
         taken
     }
 }
@@ -130,6 +159,12 @@ mod tests {
     use types::Giid;
 
     use super::*;
+
+    const SENDER: Sender = Sender {
+        interface: Giid(2),
+        mac: types::MacAddr([2, 0, 0, 0, 0, 9]),
+        ip: std::net::IpAddr::V4(std::net::Ipv4Addr::new(198, 51, 100, 9)),
+    };
 
     fn neighbor(last: u8) -> NeighborKey {
         NeighborKey {
@@ -155,11 +190,17 @@ mod tests {
     fn frames_are_released_in_order_once_their_neighbour_is_resolved() {
         let mut pending = ResolutionQueue::default();
         let now = Instant::START;
-        assert_eq!(pending.hold(neighbor(1), frame_with_id(1), now), Some(true));
-        assert_eq!(pending.hold(neighbor(2), frame_with_id(2), now), Some(true));
         assert_eq!(
-            pending.hold(neighbor(1), frame_with_id(3), now),
-            Some(false)
+            pending.hold(neighbor(1), frame_with_id(1), SENDER, now),
+            Ok(true)
+        );
+        assert_eq!(
+            pending.hold(neighbor(2), frame_with_id(2), SENDER, now),
+            Ok(true)
+        );
+        assert_eq!(
+            pending.hold(neighbor(1), frame_with_id(3), SENDER, now),
+            Ok(false)
         );
 
         let known = pending.take_resolved(|waiting| *waiting == neighbor(1));
@@ -175,22 +216,36 @@ mod tests {
         let kept = (0..200)
             .filter(|_| {
                 pending
-                    .hold(neighbor(1), frame_with_id(1), Instant::START)
-                    .is_some()
+                    .hold(neighbor(1), frame_with_id(1), SENDER, Instant::START)
+                    .is_ok()
             })
             .count();
         assert_eq!(kept, MAX_FRAMES_PER_NEIGHBOR);
         assert!(
             pending
-                .hold(neighbor(2), frame_with_id(2), Instant::START)
-                .is_some()
+                .hold(neighbor(2), frame_with_id(2), SENDER, Instant::START)
+                .is_ok()
         );
+    }
+
+    #[test]
+    fn one_sender_gets_a_third_of_the_shards_resolutions_until_they_end() {
+        let mut pending = ResolutionQueue::default();
+        pending.set_shard_count(8);
+        for _ in 0..2 {
+            let hold =
+                |last| pending.hold(neighbor(last), frame_with_id(1), SENDER, Instant::START);
+            assert_eq!((0..=u8::MAX).flat_map(hold).count(), 43);
+            assert_eq!(pending.take_resolved(|_| true).len(), 43);
+        }
     }
 
     #[test]
     fn queued_frames_expire_after_the_resolution_timeout() {
         let mut pending = ResolutionQueue::default();
-        pending.hold(neighbor(1), frame_with_id(1), Instant::START);
+        pending
+            .hold(neighbor(1), frame_with_id(1), SENDER, Instant::START)
+            .unwrap();
         let deadline = pending.next_deadline().unwrap();
         assert!(pending.expire(Instant::START).is_empty());
         let expired = pending.expire(deadline);

@@ -1,7 +1,7 @@
 //! Session records for export, and each worker's bounded queue of them.
 
 use session::Translation;
-use types::{DropReason, FlowKey, Giid, Name, SessionId, SessionRecord, TrafficCounts};
+use types::{DropReason, FlowKey, Giid, Name, Protocol, SessionId, SessionRecord, TrafficCounts};
 
 use super::recent_drops::RecentDrop;
 use super::sessions::Ending;
@@ -46,12 +46,16 @@ pub struct FlowRecord {
     pub unix_ms: u64,
     /// When the session was opened, on either node.
     pub opened_unix_ms: u64,
+    /// When this node saw the last packet of an ended session; for other events, their own time.
+    pub last_packet_unix_ms: u64,
     /// The session's ID; `None` for a denial.
     pub session: Option<SessionId>,
     /// The flow as its initiator sends it.
     pub key: FlowKey,
     /// The flow key after NAT.
     pub translated: FlowKey,
+    /// The ICMP type and code of the flow's first packet; zero for other protocols.
+    pub icmp_type_code: [u8; 2],
     /// The ingress interface.
     pub ingress: Giid,
     /// The egress interface; `None` for a denial.
@@ -69,6 +73,8 @@ impl FlowRecord {
             event,
             unix_ms,
             opened_unix_ms: session.opened_unix_ms,
+            last_packet_unix_ms: unix_ms,
+            icmp_type_code: echo_request_of(inside.protocol),
             session: Some(session.id),
             key: session.original_key(),
             translated: FlowKey {
@@ -80,6 +86,15 @@ impl FlowRecord {
             tenant: session.tenant,
             service: Some(session.service),
         }
+    }
+}
+
+/// The ICMP type and code of the echo request that opens a session of `protocol`; zero for other protocols.
+pub(crate) const fn echo_request_of(protocol: Protocol) -> [u8; 2] {
+    match protocol {
+        Protocol::ICMP => [8, 0],
+        Protocol::ICMPV6 => [128, 0],
+        _ => [0, 0],
     }
 }
 
@@ -114,7 +129,7 @@ impl RecordQueue {
         }
     }
 
-    pub(crate) fn push_denial(&mut self, drop: &RecentDrop) {
+    pub(crate) fn push_denial(&mut self, drop: &RecentDrop, icmp_type_code: [u8; 2]) {
         if self.denials_this_second.0 != drop.unix_ms / 1_000 {
             self.denials_this_second = (drop.unix_ms / 1_000, 0);
         }
@@ -127,6 +142,8 @@ impl RecordQueue {
             event: FlowEvent::Denial(drop.reason, drop.rule.clone()),
             unix_ms: drop.unix_ms,
             opened_unix_ms: drop.unix_ms,
+            last_packet_unix_ms: drop.unix_ms,
+            icmp_type_code,
             session: None,
             key: drop.key,
             translated: drop.key,

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use super::flow_records::{FlowEvent, FlowRecord};
 use super::sessions::Ending;
-use types::{Name, SessionId};
+use types::{Name, Protocol, SessionId};
 
 const VERSION: u16 = 10;
 const TEMPLATE_SET_ID: u16 = 2;
@@ -12,13 +12,18 @@ const VARIABLE_LENGTH: u16 = u16::MAX;
 /// The maximum length of a service or tenant name, in bytes.
 const MAX_NAME_LEN: u8 = 63;
 /// An upper bound on the bytes of one IPFIX data record with its set header.
-const MAX_RECORD_LEN: usize = 288;
+const MAX_RECORD_LEN: usize = 320;
+/// The bit of an element ID that announces an enterprise number.
+const ENTERPRISE: u16 = 0x8000;
+/// The enterprise number of reverse elements (RFC 5103 §6.1), as two 16-bit words.
+const REVERSE: [u16; 2] = [0, 29_305];
 
 /// The IDs and lengths of the IPFIX information elements in every record, in the order of [`write_record`].
 const COMMON_FIELDS: &[[u16; 2]] = &[
     [148, 8], // flowId
     [323, 8], // observationTimeMilliseconds
     [152, 8], // flowStartMilliseconds
+    [153, 8], // flowEndMilliseconds
     [233, 1], // firewallEvent
     [230, 1], // natEvent
     [4, 1],   // protocolIdentifier
@@ -32,26 +37,31 @@ const COMMON_FIELDS: &[[u16; 2]] = &[
 /// The IPFIX information elements for the IPv4 source and destination addresses, before and after NAT.
 const IPV4_ADDRESS_FIELDS: &[[u16; 2]] = &[[8, 4], [12, 4], [225, 4], [226, 4]];
 const IPV6_ADDRESS_FIELDS: &[[u16; 2]] = &[[27, 16], [28, 16], [281, 16], [282, 16]];
+/// icmpTypeCodeIPv4 and icmpTypeCodeIPv6. They come first, because some collectors store them in the destination port.
+const IPV4_ICMP_FIELD: &[[u16; 2]] = &[[32, 2]];
+const IPV6_ICMP_FIELD: &[[u16; 2]] = &[[139, 2]];
 const FLOW_END_FIELDS: &[[u16; 2]] = &[
-    [153, 8], // flowEndMilliseconds
     [136, 1], // flowEndReason
     [298, 8], // initiatorPackets
     [231, 8], // initiatorOctets
     [299, 8], // responderPackets
     [232, 8], // responderOctets
+    // The same counts again, in the elements that most collectors read.
+    [2, 8],              // packetDeltaCount
+    [1, 8],              // octetDeltaCount
+    [ENTERPRISE | 2, 8], // reversePacketDeltaCount
+    [ENTERPRISE | 1, 8], // reverseOctetDeltaCount
 ];
 const NAME_FIELDS: &[[u16; 2]] = &[
     [96, VARIABLE_LENGTH],  // applicationName
     [371, VARIABLE_LENGTH], // userName
 ];
 
-/// The variable fields of an IPFIX message header.
+/// The variable fields of an IPFIX message header, apart from the sequence number; see [`set_sequence`].
 #[derive(Clone, Copy)]
 pub struct Header {
     /// The export time.
     pub unix_ms: u64,
-    /// The IPFIX sequence number: the count of data records sent before this message.
-    pub sequence: u64,
     /// The IPFIX observation domain ID.
     pub observation_domain: u32,
 }
@@ -60,12 +70,20 @@ pub struct Header {
 pub fn encode_templates(header: Header) -> Vec<u8> {
     let mut out = begin_message(header, 0);
     let set = write_id_and_length(&mut out, TEMPLATE_SET_ID);
-    for (is_ipv6, addresses) in [(false, IPV4_ADDRESS_FIELDS), (true, IPV6_ADDRESS_FIELDS)] {
+    for (is_ipv6, icmp, addresses) in [
+        (false, IPV4_ICMP_FIELD, IPV4_ADDRESS_FIELDS),
+        (true, IPV6_ICMP_FIELD, IPV6_ADDRESS_FIELDS),
+    ] {
         for (is_end, counters) in [(false, &[][..]), (true, FLOW_END_FIELDS)] {
-            let fields = [COMMON_FIELDS, addresses, counters, NAME_FIELDS].concat();
+            let fields = [icmp, COMMON_FIELDS, addresses, counters, NAME_FIELDS].concat();
             let count = u16::try_from(fields.len()).unwrap_or_default();
             let head = [template_id(is_ipv6, is_end), count];
-            let pairs = [head].into_iter().chain(fields);
+            let specifiers = fields.into_iter().flat_map(|field @ [id, _]| {
+                [field]
+                    .into_iter()
+                    .chain((id & ENTERPRISE != 0).then_some(REVERSE))
+            });
+            let pairs = [head].into_iter().chain(specifiers);
             out.extend(pairs.flatten().flat_map(u16::to_be_bytes));
         }
     }
@@ -97,6 +115,14 @@ pub fn encode_records(header: Header, records: &[FlowRecord], limit: usize) -> (
     (out, count)
 }
 
+/// Replaces the sequence number of an encoded `message`.
+pub fn set_sequence(message: &mut [u8], sequence: u64) {
+    let [_, _, _, _, low @ ..] = sequence.to_be_bytes();
+    if let Some(field) = message.get_mut(8..12) {
+        field.copy_from_slice(&low);
+    }
+}
+
 fn template_id(is_ipv6: bool, is_end: bool) -> u16 {
     256 + 2 * u16::from(is_ipv6) + u16::from(is_end)
 }
@@ -105,7 +131,7 @@ fn begin_message(header: Header, capacity: usize) -> Vec<u8> {
     let mut out = Vec::with_capacity(capacity);
     write_id_and_length(&mut out, VERSION);
     let unix_s = header.unix_ms / 1_000;
-    for field in [unix_s, header.sequence, header.observation_domain.into()] {
+    for field in [unix_s, 0, header.observation_domain.into()] {
         let [_, _, _, _, low @ ..] = field.to_be_bytes();
         out.extend_from_slice(&low);
     }
@@ -130,7 +156,13 @@ fn patch_length(out: &mut [u8], start: usize) {
 fn write_record(out: &mut Vec<u8>, record: &FlowRecord) {
     let (key, nat) = (&record.key, &record.translated);
     let flow_id = record.session.map_or(0, SessionId::flow_id);
-    for field in [flow_id, record.unix_ms, record.opened_unix_ms] {
+    out.extend_from_slice(&record.icmp_type_code);
+    let times = [
+        record.unix_ms,
+        record.opened_unix_ms,
+        record.last_packet_unix_ms,
+    ];
+    for field in [flow_id].into_iter().chain(times) {
         out.extend_from_slice(&field.to_be_bytes());
     }
     let (firewall_event, nat_event) = match record.event {
@@ -142,7 +174,10 @@ fn write_record(out: &mut Vec<u8>, record: &FlowRecord) {
     let is_nat44 = key.src.ip.is_ipv4() && key != nat;
     let nat_event = if is_nat44 { nat_event } else { 0 };
     out.extend_from_slice(&[firewall_event, nat_event, key.protocol.0]);
-    let ports = [key.src.port, key.dst.port, nat.src.port, nat.dst.port];
+    // Collectors would read the identifier of a denied echo reply as the ICMP type.
+    let is_icmp = matches!(key.protocol, Protocol::ICMP | Protocol::ICMPV6);
+    let [dst_port, nat_dst_port] = [key, nat].map(|it| if is_icmp { 0 } else { it.dst.port });
+    let ports = [key.src.port, dst_port, nat.src.port, nat_dst_port];
     let interfaces = [record.ingress.0, record.egress.map_or(0, |it| it.0)];
     for field in ports.into_iter().chain(interfaces) {
         out.extend_from_slice(&field.to_be_bytes());
@@ -154,14 +189,13 @@ fn write_record(out: &mut Vec<u8>, record: &FlowRecord) {
         }
     }
     if let FlowEvent::End(why, [forward, reverse]) = record.event {
-        out.extend_from_slice(&record.unix_ms.to_be_bytes());
         out.push(match why {
             Ending::Timeout => 1,
             Ending::Finished | Ending::Reset => 3,
             Ending::Policy | Ending::Replaced | Ending::Failover | Ending::Deleted => 4,
             Ending::Evicted => 5,
         });
-        for counts in [forward, reverse] {
+        for counts in [forward, reverse, forward, reverse] {
             out.extend_from_slice(&counts.packets.to_be_bytes());
             out.extend_from_slice(&counts.bytes.to_be_bytes());
         }

@@ -104,9 +104,12 @@ impl WorkerIo {
         }
     }
 
-    pub(crate) fn count_rx_drop(&self, port: PortIndex) {
+    pub(crate) fn count_rx_drop(&self, port: PortIndex, frame: &[u8], offload: Offload) {
         if let Some(entry) = self.ports.interface(port) {
-            entry.counters.rx_drops.add(1);
+            entry
+                .counters
+                .rx_drops
+                .add(offload.wire_counts(frame).packets);
         }
     }
 

@@ -262,7 +262,8 @@ impl Worker {
         if input.stage == PipelineStage::Arrived
             && let Some(port) = self.shard.port_of(interface)
         {
-            self.io.count_received(port, 1, input.frame.len() as u64);
+            let counts = input.offload.wire_counts(&input.frame);
+            self.io.count_received(port, counts.packets, counts.bytes);
         }
         self.process_queued_frame(interface, input);
     }
@@ -278,7 +279,7 @@ impl Worker {
         let (backlog, io) = (self.hand_over_queue.len(), &mut self.io);
         let result = self.shard.process_handed_over(&mut input, backlog, io);
         if result.is_err() {
-            self.io.count_rx_drop(ingress);
+            self.io.count_rx_drop(ingress, &input.frame, input.offload);
         }
         self.io.recycle_buffer(input.frame);
     }
@@ -315,7 +316,7 @@ impl Worker {
                 stage: PipelineStage::Arrived,
             };
             if self.shard.process(input, &mut self.io).is_err() {
-                self.io.count_rx_drop(port);
+                self.io.count_rx_drop(port, frame, offload);
             }
         }
 
@@ -333,7 +334,7 @@ impl Worker {
             let ingress = input.ingress;
             let result = self.shard.process_first_packet(&mut input, &mut self.io);
             if result.is_err() {
-                self.io.count_rx_drop(ingress);
+                self.io.count_rx_drop(ingress, &input.frame, input.offload);
             }
             self.io.recycle_buffer(input.frame);
             if result == Err(DropReason::QueueTimeout) {

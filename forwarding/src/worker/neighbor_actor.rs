@@ -168,7 +168,14 @@ impl NeighborActor {
             }
             NeighborMessage::InstallReplicated(records) => {
                 // The other node may have this node as a neighbour; skip those records.
-                let is_other = |record: &NeighborRecord| !self.topology.is_own(record.ip);
+                let is_other = |record: &NeighborRecord| {
+                    let interface = self.topology.by_giid(record.interface);
+                    // Another interface may have the link-local address of this one's gateway.
+                    !interface.map_or_else(
+                        || self.topology.is_own(record.ip),
+                        |it| self.topology.is_own_on(it, record.ip),
+                    )
+                };
                 let records: Vec<_> = records.into_iter().filter(is_other).collect();
                 for record in records {
                     let event = neighbor::Event::Installed(record);
@@ -205,6 +212,7 @@ impl NeighborActor {
                     self.state.is_table_changed = true;
                     if source == EventOrigin::Local
                         && self.epoch_fences.forwarding_states().is_any_active()
+                        && !self.neighbor_cache.is_crowded_by(record.mac)
                     {
                         let key = NeighborKey::of(&record);
                         self.state.unreplicated.insert(key, record);

@@ -8,7 +8,7 @@ use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
 use ahash::HashSet;
-use types::{DropReason, Giid, MacAddr, VlanId};
+use types::{DropReason, Giid, MacAddr, TrafficCounts, VlanId};
 
 use crate::diagnostics::tap::Tap;
 use crate::fabric::LinkRelay;
@@ -27,8 +27,8 @@ pub(crate) struct DevicePort {
     accepted_macs: HashSet<MacAddr>,
     /// The device's VLANs with their interface indexes, sorted by VLAN ID.
     interfaces: Vec<(VlanId, PortIndex)>,
-    /// The interface and length of each frame since the last flush, if the device has several interfaces.
-    queued: Vec<(PortIndex, usize)>,
+    /// The interface and wire counts of each frame since the last flush, if the device has several interfaces.
+    queued: Vec<(PortIndex, TrafficCounts)>,
 }
 
 impl DevicePort {
@@ -145,8 +145,9 @@ impl Ports {
         let known = &self.devices.get(device)?.interfaces;
         let (_, index) = *known.get(known.binary_search_by_key(&vlan, |(it, _)| *it).ok()?)?;
         let interface = self.interfaces.get_mut(index.0)?;
-        interface.counters.rx_packets.add(1);
-        interface.counters.rx_bytes.add(frame.len() as u64);
+        let counts = offload.wire_counts(frame);
+        interface.counters.rx_packets.add(counts.packets);
+        interface.counters.rx_bytes.add(counts.bytes);
         if let Some(tap) = &self.capture_tap {
             tap.record_received(interface.giid, frame);
         }
@@ -154,18 +155,19 @@ impl Ports {
             && relay.should_relay_to_peer(frame)
             && !relay.send_to_peer(frame, offload)
         {
-            interface.counters.tx_drops.add(1);
-            self.unsent_counts.refused += 1;
+            interface.counters.tx_drops.add(counts.packets);
+            self.unsent_counts.refused += counts.packets;
         }
         Some(index)
     }
 
     /// Queues an untagged frame for the next flush.
     pub(crate) fn queue_frame(&mut self, egress: PortIndex, frame: &[u8], offload: Offload) {
+        let counts = offload.wire_counts(frame);
         let interface = self.interfaces.get_mut(egress.0);
         let found = interface.and_then(|it| Some((self.devices.get_mut(it.device_index)?, it)));
         let Some((device, interface)) = found else {
-            self.unsent_counts.down += 1;
+            self.unsent_counts.down += counts.packets;
             return;
         };
         if let Some(tap) = &self.capture_tap {
@@ -177,11 +179,11 @@ impl Ports {
             .filter(|it| it.uses_peer_link())
         {
             let is_sent = relay.send_to_peer(frame, offload);
-            self.unsent_counts.refused += u64::from(!is_sent);
-            return count_tx_frame(&interface.counters, frame.len(), is_sent);
+            self.unsent_counts.refused += u64::from(!is_sent) * counts.packets;
+            return count_tx_frame(&interface.counters, counts, is_sent);
         }
         if device.interfaces.len() > 1 {
-            device.queued.push((egress, frame.len()));
+            device.queued.push((egress, counts));
         }
         self.tagger
             .queue(device.port.as_mut(), interface.vlan, frame, offload);
@@ -204,9 +206,11 @@ impl Ports {
                 counters.tx_drops.add(flushed.refused + flushed.down);
             }
             // A port reports only totals. A full queue refuses the last frames, so their interfaces get the drops.
-            for (number, (index, length)) in (0..).zip(device.queued.drain(..)) {
+            let mut packets = 0;
+            for (index, counts) in device.queued.drain(..) {
+                packets += counts.packets;
                 if let Some(counters) = counters(index) {
-                    count_tx_frame(counters, length, number < flushed.packets);
+                    count_tx_frame(counters, counts, packets <= flushed.packets);
                 }
             }
         }
@@ -240,11 +244,11 @@ impl Ports {
     }
 }
 
-fn count_tx_frame(counters: &InterfaceCounters, length: usize, is_sent: bool) {
+fn count_tx_frame(counters: &InterfaceCounters, counts: TrafficCounts, is_sent: bool) {
     if is_sent {
-        counters.tx_packets.add(1);
-        counters.tx_bytes.add(length as u64);
+        counters.tx_packets.add(counts.packets);
+        counters.tx_bytes.add(counts.bytes);
     } else {
-        counters.tx_drops.add(1);
+        counters.tx_drops.add(counts.packets);
     }
 }

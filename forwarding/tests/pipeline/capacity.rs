@@ -1,10 +1,11 @@
-//! Tests of port sharing, eviction and limits. The test bench has 512 NAT ports.
+//! Tests of port sharing, eviction and limits. With random ports, the test bench has 512.
 
 use std::time::Duration;
 
 use types::DropReason;
 
 use crate::support::frames::FrameBuilder;
+use crate::support::ordered_nat::use_random_ports;
 use crate::support::{
     DMZ_HOST, LAN, SERVER, SERVER_MAC, TestBench, WAN, WAN_VIRTUAL_MAC, from_client,
     from_other_client, from_server, source_port,
@@ -23,7 +24,10 @@ fn open_and_close_tcp(bench: &mut TestBench, port: u16) {
 
 #[test]
 fn ports_are_shared_between_destinations_on_every_shard_and_after_a_takeover() {
-    let mut first = TestBench::with_edited_plan(4, |plan| plan.limits.max_sessions = 10_000);
+    let mut first = TestBench::with_edited_plan(4, |plan| {
+        plan.limits.max_sessions = 10_000;
+        use_random_ports(plan);
+    });
     let flows: Vec<_> = (10_000..14_000)
         .map(|port| (port, send_udp_get_nat_port(&mut first, port, 1 + port % 20)))
         .collect();
@@ -40,7 +44,7 @@ fn ports_are_shared_between_destinations_on_every_shard_and_after_a_takeover() {
 /// Checks that the mapping stays endpoint-independent on a shared port (RFC 4787 REQ-1), which UDP hole punching needs.
 #[test]
 fn inside_endpoint_keeps_its_shared_nat_port_for_other_destinations() {
-    let mut bench = TestBench::active();
+    let mut bench = TestBench::with_edited_plan(1, use_random_ports);
     for port in 10_000..10_512 {
         send_udp_get_nat_port(&mut bench, port, 53);
     }
@@ -58,6 +62,7 @@ fn new_sessions_evict_closed_connections_but_not_open_ones() {
         let mut bench = TestBench::with_edited_plan(1, |plan| {
             plan.limits.max_sessions = max_sessions;
             plan.limits.max_per_host = max_per_host;
+            use_random_ports(plan);
         });
         let open = bench.open_tcp_connection(9_000);
         for port in 10_000..13_000 {
@@ -79,6 +84,7 @@ fn flooding_host_is_refused_while_another_host_still_opens_sessions() {
         let mut bench = TestBench::with_edited_plan(1, |plan| {
             plan.limits.max_sessions = max_sessions;
             plan.limits.max_per_host = max_per_host;
+            use_random_ports(plan);
         });
         for port in 10_000..11_000 {
             let result = bench.receive(LAN, from_client(SERVER).udp(port, 53, b"x"));

@@ -1,6 +1,7 @@
 //! Source NAT through the whole pipeline, byte for byte.
 
 use crate::support::frames::{FrameBuilder, icmp_error_body};
+use crate::support::ordered_nat::use_random_ports;
 use crate::support::{
     CLIENT, CLIENT_MAC, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, EXTERNAL_IP, LAN, LAN_VIRTUAL_MAC,
     SERVER, SERVER_MAC, TestBench, WAN, WAN_VIRTUAL_MAC, from_client, from_server, source_port,
@@ -198,7 +199,7 @@ fn hairpinning_connects_two_inside_hosts_by_their_outside_endpoints() {
 
 #[test]
 fn nat_port_exhaustion_drops_the_packet_and_requests_more_blocks() {
-    let mut bench = TestBench::active();
+    let mut bench = TestBench::with_edited_plan(1, use_random_ports);
     let mut exhausted = 0;
     for client_port in 10_000..10_600 {
         let frame = from_client(SERVER).udp(client_port, 53, b"x");

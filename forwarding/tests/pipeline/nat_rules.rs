@@ -68,10 +68,10 @@ fn as_received_by_client() -> FrameBuilder {
 
 #[test]
 fn replies_to_one_to_one_and_pool_addresses_are_translated_on_both_nodes() {
-    for (rules, keeps_port) in [
-        (one_to_one_nat_rules(), true),
-        (nat_pool_rules(PUBLIC_PREFIX, false, &[]), true),
-        (nat_pool_rules(PUBLIC_PREFIX, true, &[]), false),
+    for rules in [
+        one_to_one_nat_rules(),
+        nat_pool_rules(PUBLIC_PREFIX, false, &[]),
+        nat_pool_rules(PUBLIC_PREFIX, true, &[]),
     ] {
         let mut bench = bench_with_nat_rules(rules);
         let sent: Vec<_> = (500..516)
@@ -89,7 +89,7 @@ fn replies_to_one_to_one_and_pool_addresses_are_translated_on_both_nodes() {
         for mut node in [bench.fail_over(), bench] {
             for (port, frame) in &sent {
                 let outside = source_port(frame);
-                assert_eq!(outside == *port, keeps_port);
+                assert_eq!(outside, *port);
                 assert_eq!(*frame, from_public_address().udp(outside, 53, b"q"));
                 assert_eq!(
                     node.assert_forwarded(WAN, to_public_address().udp(53, outside, b"a")),

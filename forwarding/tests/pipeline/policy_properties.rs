@@ -1,6 +1,6 @@
 //! Seeded pairs of policies: the analysis and revalidation must agree with what the pipeline does to first packets.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -12,8 +12,9 @@ use forwarding::model::plan::{PortIndex, Topology};
 use forwarding::{NextHops, Outcome, Plan, Routing};
 use session::policy::{
     AccessRule, Action, Condition, Firewall, FirewallRule, FlowMatch, InterfaceRules, MemberInput,
-    NatRules, Policy, PolicyInput, RangeSet, Scope, ServiceInput, StaticMapping, TenantInput,
-    Transport, address_key, interface_key, protocol_key_range, transport_key,
+    NatPool, NatRule, NatRules, Policy, PolicyInput, PoolEntry, PortMode, RangeSet, RedirectAction,
+    Scope, ServiceInput, SourceAction, SourceAddress, StaticMapping, TenantInput, Transport,
+    address_key, interface_key, protocol_key_range, transport_key,
 };
 use types::digest::splitmix64;
 use types::{Direction, Endpoint, FlowKey, Giid, Hop, NodeId, Protocol};
@@ -223,6 +224,51 @@ impl RandomGenerator {
         })
     }
 
+    /// Adds random NAT rules to `plan`, and a pool without which only the tenant `admin.staff` gets a source address on
+    /// the WAN.
+    fn with_nat_rules(&mut self, mut plan: Plan) -> Plan {
+        let pool = NatPool(vec![PoolEntry {
+            prefix: "203.0.113.96/28".parse().unwrap(),
+            is_dynamic: false,
+            tenants: vec!["admin.staff".into()],
+        }]);
+        let nat = plan.policy.nat();
+        let mut interfaces: BTreeMap<_, _> = [1, 2, 3]
+            .map(|it| {
+                (
+                    Giid(it),
+                    nat.interface(Giid(it)).cloned().unwrap_or_default(),
+                )
+            })
+            .into();
+        interfaces.get_mut(&Giid(2)).unwrap().default_pool = Some(Arc::new(pool));
+        let nat = NatRules::new(interfaces, &nat.mappings().copied().collect::<Vec<_>>());
+        let source_rules = (0..4).map(|number| {
+            let address = self.pick(&[SourceAddress::Original, SourceAddress::Egress]);
+            let port_mode = PortMode::Keep;
+            NatRule::new(
+                number,
+                self.flow_match(),
+                SourceAction { address, port_mode },
+            )
+        });
+        let source_rules = source_rules.collect();
+        let redirected = Transport {
+            protocol: Protocol::UDP,
+            ports: 53..=80,
+        };
+        let conditions = FlowMatch {
+            egress: Condition::default(),
+            transport: Condition::within(redirected.to_range_set()),
+            ..self.flow_match()
+        };
+        let port = self.pick(&[None, Some(22)]);
+        let redirects = vec![NatRule::new(9, conditions, RedirectAction { port })];
+        let policy = Policy::clone(&plan.policy).with_nat(nat);
+        plan.policy = Arc::new(policy.with_ordered_nat(source_rules, redirects));
+        plan
+    }
+
     fn probes(&mut self) -> BTreeSet<Probe> {
         let mut probes = BTreeSet::new();
         while probes.len() < PROBES_PER_SEED {
@@ -360,7 +406,7 @@ impl Probe {
                 .zip(self.range_keys())
                 .all(|(set, key)| set.contains(key));
         is_in.then(|| match change.target {
-            DeliveryTarget::Router => ROUTER_DESTINATION,
+            DeliveryTarget::Router | DeliveryTarget::Redirected(..) => ROUTER_DESTINATION,
             DeliveryTarget::Host(address, port) => {
                 let ip = match address {
                     Translation::None => dst.ip,
@@ -410,6 +456,8 @@ impl DeliveryObserver {
             let session = table
                 .lookup(&probe.1)
                 .and_then(|it| table.get(it.slot))
+                // The test router has no service that could take a redirected flow.
+                .filter(|it| it.service().as_str() != "<redirect>")
                 .map(egress_and_destination);
             // Two hosts cannot share a portless mapping, so an empty policy ends the session.
             if session.is_some() && probe.1.protocol.is_portless() {
@@ -456,10 +504,19 @@ fn analysis_site(plan: &Plan) -> AnalysisInput {
 
 #[test]
 fn computed_access_changes_between_two_policies_match_real_forwarding() {
+    check_access_changes(RandomGenerator::plan_pair);
+}
+
+#[test]
+fn computed_access_changes_with_nat_rules_match_real_forwarding() {
+    check_access_changes(|random| random.plan_pair().map(|it| random.with_nat_rules(it)));
+}
+
+fn check_access_changes(plan_pair: impl Fn(&mut RandomGenerator) -> [Plan; 2]) {
     let mut differing = 0;
     for seed in 0..SEED_COUNT {
         let mut random = RandomGenerator(seed << 32);
-        let plans = random.plan_pair();
+        let plans = plan_pair(&mut random);
         let (sites, mut analysis) = (plans.each_ref().map(analysis_site), Analysis::default());
         let [old, new] = sites.each_ref().map(|it| analysis.analyze(it));
         let changes = analysis.access_changes(&old, &new, usize::MAX);

@@ -218,17 +218,21 @@ fn source_nat_takes_a_forwarded_port_only_if_no_other_is_left() {
             .collect(),
         multi_wan_rules(),
     );
-    assert!((1536..2048).contains(&outside(&mut bench, 50_000)));
+    assert!((1536..2048).contains(&outside(&mut bench, 2_400)));
     assert_udp_round_trips(&mut bench, 2499);
 }
 
 #[test]
 fn inbound_and_outbound_sessions_between_the_same_endpoints_keep_separate_translations() {
     let mut bench = port_forward_bench();
+    // The server sends from the lower of its two forwarded ports.
+    let services = [8000, 8080].map(|it| port_forward_services(it, &[CLIENT]));
+    bench.commit_policy(services.concat(), multi_wan_rules());
     for port in SOURCE_PORTS {
         let outside =
             source_port(&bench.assert_forwarded(LAN, from_client(SERVER).udp(80, port, b"")));
         let seen = source_port(&bench.assert_forwarded(WAN, from_server().udp(port, 8080, b"")));
+        assert!(outside == 8000 && seen != port);
         for (to, from) in [(seen, 8080), (port, outside)] {
             let expected =
                 FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, EXTERNAL_IP, SERVER).ttl(63);

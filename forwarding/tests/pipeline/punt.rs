@@ -31,7 +31,10 @@ fn send_from_local_service(
         ingress: LAN,
         frame: &mut frame,
         offload: Offload::None,
-        stage: PipelineStage::LocalPacket,
+        stage: PipelineStage::Outbound(forwarding::Outbound {
+            service: PuntService::Dns,
+            uplink: None,
+        }),
     };
     bench.shards[0].process(input, &mut bench.out)
 }

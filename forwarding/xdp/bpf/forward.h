@@ -67,28 +67,28 @@ static __always_inline struct flow *find_route(const struct packet *packet, cons
 	return flow;
 }
 
-static __always_inline void count_flow(struct flow *flow, __u32 length, __u64 time)
+static __always_inline void count_flow(struct flow *flow, __u32 packets, __u32 bytes, __u64 time)
 {
 	/* Packets of one flow may arrive on several CPUs. */
-	__sync_fetch_and_add(&flow->packets, 1);
-	__sync_fetch_and_add(&flow->bytes, length);
+	__sync_fetch_and_add(&flow->packets, packets);
+	__sync_fetch_and_add(&flow->bytes, bytes);
 	flow->seen = time >> 20;
 }
 
 /* The verifier checks a global function once, not on every path that calls it. */
-__noinline int count_forwarded(__u32 ingress, __u32 egress, __u32 groups, __u32 length)
+__noinline int count_forwarded(__u32 ingress, __u32 egress, __u32 groups, __u32 packets, __u32 bytes)
 {
 	struct traffic *in = element(&traffic, ingress), *out;
 	struct control *now;
 
 	if (in) {
-		in->rx_packets += 1;
-		in->rx_bytes += ETH_HLEN + length;
+		in->rx_packets += packets;
+		in->rx_bytes += packets * ETH_HLEN + bytes;
 	}
 	out = element(&traffic, egress);
 	if (out) {
-		out->tx_packets += 1;
-		out->tx_bytes += ETH_HLEN + length;
+		out->tx_packets += packets;
+		out->tx_bytes += packets * ETH_HLEN + bytes;
 	}
 	now = element(&control, 0);
 	if (now) {

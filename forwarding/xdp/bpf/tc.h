@@ -13,6 +13,7 @@
 
 #include "capture.h"
 #include "forward.h"
+#include "merged.h"
 
 #define ACCEPT -1
 #define REJECT 0
@@ -23,6 +24,7 @@
 struct claim {
 	__u32 frame_length; /* 0: no frame is claimed */
 	struct packet packet;
+	struct wire wire;
 	struct route route;
 	__u16 unused; /* aligns the IP header */
 	__u8 frame[COPIED];
@@ -51,7 +53,7 @@ static __always_inline int try_claim(struct __sk_buff *skb, struct claim *claim,
 	struct control *now = element(&control, 0);
 	struct packet *packet = &claim->packet;
 	__u64 time = bpf_ktime_get_coarse_ns(), copied = skb->len;
-	__u32 available = skb->len - ETH_HLEN, size;
+	__u32 available = skb->len - ETH_HLEN;
 	struct interface *in;
 	struct flow *flow;
 
@@ -63,14 +65,11 @@ static __always_inline int try_claim(struct __sk_buff *skb, struct claim *claim,
 		return 0;
 	if (!parse(claim->frame + ETH_HLEN, claim->frame + copied, available, packet, is_v6))
 		return 0;
-	size = packet->length;
-	if (skb->gso_size) {
-		/* Cutting a trailer would cancel the segmentation. */
-		if (size != available)
-			return 0;
-		size = packet->headers + skb->gso_size;
-	}
-	flow = find_route(packet, claim->frame, size, now, time, &claim->route, is_v6);
+	/* Cutting a trailer would cancel the segmentation. */
+	if (skb->gso_size && packet->length != available)
+		return 0;
+	claim->wire = on_the_wire(skb, packet);
+	flow = find_route(packet, claim->frame, claim->wire.longest, now, time, &claim->route, is_v6);
 	if (!flow)
 		return 0;
 	in = element(&interfaces, claim->route.decision.interface);
@@ -78,7 +77,7 @@ static __always_inline int try_claim(struct __sk_buff *skb, struct claim *claim,
 		return 0;
 	if (claim->route.to.to_peer && skb->gso_size && hides_cookie(skb, ETH_HLEN + packet->headers))
 		return 0;
-	count_flow(flow, packet->length, time);
+	count_flow(flow, claim->wire.packets, claim->wire.bytes, time);
 	claim->frame_length = skb->len;
 	return 1;
 }
@@ -173,7 +172,8 @@ int tandem_tc(struct __sk_buff *skb)
 		return TC_ACT_SHOT;
 	if (route->to.vlan && bpf_skb_vlan_push(skb, bpf_htons(ETH_P_8021Q), route->to.vlan))
 		return TC_ACT_SHOT;
-	count_forwarded(route->decision.interface, route->to.interface, route->decision.groups, claim->packet.length);
+	count_forwarded(route->decision.interface, route->to.interface, route->decision.groups, claim->wire.packets,
+			claim->wire.bytes);
 	if (is_capturing())
 		capture_tc(skb, route->to.interface, SAMPLE_OUTBOUND);
 	return bpf_redirect(route->to.ifindex, 0);

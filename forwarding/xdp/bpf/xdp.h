@@ -126,7 +126,7 @@ static __always_inline int xdp_ip(struct xdp_md *ctx, __u32 l2, __u16 vlan, int 
 	}
 	if (!may_redirect(&route))
 		return XDP_PASS;
-	count_flow(flow, packet.length, time);
+	count_flow(flow, 1, packet.length, time);
 	if (is_capturing())
 		capture_xdp(ctx, l2 - ETH_HLEN, route.decision.interface, 0);
 
@@ -144,7 +144,7 @@ static __always_inline int xdp_ip(struct xdp_md *ctx, __u32 l2, __u16 vlan, int 
 		else if (*sum)
 			*sum = new ? new : 0xffff;
 	}
-	count_forwarded(route.decision.interface, route.to.interface, route.decision.groups, packet.length);
+	count_forwarded(route.decision.interface, route.to.interface, route.decision.groups, 1, packet.length);
 	return xdp_send(ctx, &route.to, l2, trailer(available, packet.length));
 }
 

@@ -22,7 +22,11 @@ const NETDEV_A_DEV_IFINDEX: u16 = 1;
 const NETDEV_A_DEV_XDP_FEATURES: u16 = 3;
 
 const NLM_F_REQUEST: u16 = 1;
+const NLM_F_DUMP: u16 = 0x300;
 const NLMSG_ERROR: u16 = 2;
+const NLMSG_DONE: u16 = 3;
+/// The combined length of the netlink header and `struct tcmsg`.
+const TC_HEADERS_LEN: usize = 16 + 20;
 /// The combined length of the netlink header and the generic netlink header.
 const GENL_HEADERS_LEN: usize = 16 + 4;
 
@@ -52,23 +56,42 @@ pub fn xdp_features(ifindex: u32) -> io::Result<XdpFeatures> {
     })
 }
 
-/// Whether the root qdisc of a device is one that limits or delays traffic.
+/// Whether any qdisc of a device limits or delays traffic. On a multiqueue device, such qdiscs may be below `mq`.
 pub fn has_shaper(ifindex: u32) -> io::Result<bool> {
-    const SHAPING_QDISCS: [&[u8]; 5] = [b"cake\0", b"hfsc\0", b"htb\0", b"netem\0", b"tbf\0"];
-    // `struct nlmsghdr` and `struct ifinfomsg`.
+    // `struct nlmsghdr` and `struct tcmsg`. The kernel answers with the qdiscs of all devices.
     let request = [
-        &32_u32.to_ne_bytes()[..],
-        &libc::RTM_GETLINK.to_ne_bytes(),
-        &NLM_F_REQUEST.to_ne_bytes(),
-        &[0; 12],
-        &ifindex.to_ne_bytes(),
-        &[0; 8],
+        &36_u32.to_ne_bytes()[..],
+        &libc::RTM_GETQDISC.to_ne_bytes(),
+        &(NLM_F_REQUEST | NLM_F_DUMP).to_ne_bytes(),
+        &[0; 28],
     ]
     .concat();
-    let reply = netlink_request(&open_netlink(SockProtocol::NetlinkRoute)?, &request)?;
-    let attributes = reply.get(request.len()..).unwrap_or_default();
-    Ok(find_attribute(attributes, libc::IFLA_QDISC)
-        .is_some_and(|kind| SHAPING_QDISCS.contains(&kind)))
+    let kernel = open_netlink(SockProtocol::NetlinkRoute)?;
+    let mut reply = netlink_request(&kernel, &request)?;
+    loop {
+        let mut rest = reply.as_slice();
+        while let Some(length) = read_u32(rest, 0) {
+            let message = rest.get(..length as usize).filter(|it| it.len() >= 16);
+            let message = message.ok_or(io::ErrorKind::InvalidData)?;
+            if read_u16(message, 4) == Some(NLMSG_DONE) {
+                return Ok(false);
+            }
+            if is_shaper_of(message, ifindex) {
+                return Ok(true);
+            }
+            let next = message.len().next_multiple_of(4);
+            rest = rest.get(next..).unwrap_or_default();
+        }
+        reply = netlink_reply(&kernel)?;
+    }
+}
+
+/// Whether the `RTM_NEWQDISC` `message` describes a shaper on the device `ifindex`.
+fn is_shaper_of(message: &[u8], ifindex: u32) -> bool {
+    const SHAPING_QDISCS: [&[u8]; 5] = [b"cake\0", b"hfsc\0", b"htb\0", b"netem\0", b"tbf\0"];
+    let attributes = message.get(TC_HEADERS_LEN..).unwrap_or_default();
+    read_u32(message, 20) == Some(ifindex)
+        && find_attribute(attributes, libc::TCA_KIND).is_some_and(|it| SHAPING_QDISCS.contains(&it))
 }
 
 fn open_netlink(protocol: SockProtocol) -> io::Result<OwnedFd> {
@@ -92,7 +115,12 @@ fn query_attribute(
 
 fn netlink_request(kernel: &OwnedFd, request: &[u8]) -> io::Result<Vec<u8>> {
     send(kernel.as_raw_fd(), request, MsgFlags::empty())?;
-    let mut reply = vec![0; 8192];
+    netlink_reply(kernel)
+}
+
+fn netlink_reply(kernel: &OwnedFd) -> io::Result<Vec<u8>> {
+    // The kernel fills no datagram of a dump beyond 32 KiB.
+    let mut reply = vec![0; 32_768];
     let length = recv(kernel.as_raw_fd(), &mut reply, MsgFlags::empty())?;
     reply.truncate(length);
     if read_u16(&reply, 4) == Some(NLMSG_ERROR) {

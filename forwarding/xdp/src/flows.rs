@@ -180,6 +180,20 @@ impl Flows {
         Ok(swept + ipv6.retain(|key, flow| keeps(&flow.header, key.ifindex))?)
     }
 
+    /// The next-hop slots that the flows in the maps refer to. Call it from the thread that calls [`Flows::grow`].
+    pub fn referenced_next_hops(
+        &self,
+    ) -> io::Result<std::collections::HashSet<crate::NextHopSlot>> {
+        let slots = core::cell::RefCell::new(std::collections::HashSet::new());
+        let keeps = |head: &FlowHeader| {
+            slots.borrow_mut().insert(crate::NextHopSlot(head.next_hop));
+            true
+        };
+        self.ipv4.table.retain(|_, flow| keeps(&flow.header))?;
+        self.ipv6.table.retain(|_, flow| keeps(&flow.header))?;
+        Ok(slots.into_inner())
+    }
+
     /// Whether there are changes or errors pending for [`Flows::flush`].
     pub const fn is_dirty(&self) -> bool {
         self.ipv4.is_dirty() || self.ipv6.is_dirty()

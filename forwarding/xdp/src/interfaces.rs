@@ -12,7 +12,7 @@ use crate::error::LoadError;
 use crate::layout::{HOOK_GENERIC, HOOK_NATIVE, HOOK_TC, MAX_INTERFACES, MAX_TC_MISSED_FRAMES};
 use crate::syscall::mmap_atomic_u32;
 
-/// An interface's counters of traffic that the fast path has forwarded. A GSO frame counts as one packet.
+/// An interface's counters of traffic that the fast path has forwarded. A GSO frame counts as the packets on the wire.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct InterfaceTraffic {
     /// Packets that arrived on the interface.

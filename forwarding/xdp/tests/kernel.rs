@@ -405,6 +405,10 @@ fn sweep_removes_flows_of_other_configuration_generations() {
         "the current generation's flow is kept"
     );
 
+    assert_eq!(
+        bench.flows.referenced_next_hops().unwrap(),
+        [flow.next_hop].into()
+    );
     let next = CONFIG_GENERATION + 1;
     assert_eq!(bench.flows.sweep(next, &devices).unwrap(), 0);
     let usage = bench.flows.usage(place, &key).unwrap().unwrap();
@@ -414,6 +418,7 @@ fn sweep_removes_flows_of_other_configuration_generations() {
         1,
         "its device is gone"
     );
+    assert!(bench.flows.referenced_next_hops().unwrap().is_empty());
 }
 
 /// Generates an IPv4 UDP datagram that the fast path can forward.

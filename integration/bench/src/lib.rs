@@ -39,6 +39,7 @@ pub use clients::ClientsArgs;
 pub use elections::ElectionsArgs;
 pub use failover::FailoverArgs;
 pub use fast_path::api::ApiArgs;
+pub use fast_path::dns::DnsArgs;
 pub use fast_path::firewall::FirewallArgs;
 pub use fast_path::gateway::GatewayArgs;
 pub use fast_path::ports::PortsArgs;
@@ -83,6 +84,8 @@ pub enum BenchCommand {
     Churn(ChurnArgs),
     /// iperf3 and wrk through a pair, compared with Linux.
     Clients(ClientsArgs),
+    /// Rate of cached DNS answers, compared with dnsmasq on a Linux router.
+    Dns(DnsArgs),
     /// Leader election time and commit safety under repeated leader failures.
     Elections(ElectionsArgs),
     /// Outage after node and link failures, compared with keepalived and conntrackd.
@@ -138,6 +141,7 @@ pub fn run(command: &LabCommand) -> ExitCode {
         LabCommand::Bench(BenchCommand::Api(args)) => fast_path::api::run(args),
         LabCommand::Bench(BenchCommand::Churn(args)) => churn::run(args),
         LabCommand::Bench(BenchCommand::Clients(args)) => clients::run(args),
+        LabCommand::Bench(BenchCommand::Dns(args)) => fast_path::dns::run(args),
         LabCommand::Bench(BenchCommand::Elections(args)) => elections::run(args),
         LabCommand::Bench(BenchCommand::Failover(args)) => failover::run(args),
         LabCommand::Bench(BenchCommand::Fib(args)) => fib::run(args),

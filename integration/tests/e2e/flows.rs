@@ -129,8 +129,8 @@ fn check_trace_on_candidate(pair: &Pair, active: Side) -> Result<()> {
 }
 
 fn trace_reports_exhausted_nat_ports(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) =
-        Pair::start_with_settings(sandbox, TANDEM_BINARY, MISCONFIGURED_POLICY)?;
+    let settings = [integration::flows::RANDOM_PORTS, MISCONFIGURED_POLICY].concat();
+    let (mut pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, &settings)?;
     // Resolves the next hop.
     pair.trace(active, "192.0.2.100 203.0.113.10", None)?;
     // The rest needs no quorum, and is faster without replication.

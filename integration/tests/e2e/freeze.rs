@@ -94,7 +94,11 @@ fn quorum_forced_by_an_operator_is_recorded(sandbox: &Sandbox) -> Result<()> {
 /// Checks that a node without a quorum finds NAT ports for new sessions, although its failed peer held nearly all port
 /// blocks and none can be granted.
 fn node_without_quorum_has_nat_ports_for_new_sessions(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, freeze_mode_options())?;
+    let options = PairOptions {
+        edit_file: &integration::flows::with_random_ports,
+        ..freeze_mode_options()
+    };
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, options)?;
     let left = active.other();
     open_sessions(&pair, 5_000..60_000)?;
     pair.wait_for_replication(55_000)?;

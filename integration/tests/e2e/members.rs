@@ -3,6 +3,7 @@
 use std::net::UdpSocket;
 
 use anyhow::{Context as _, Result, ensure};
+use integration::flows::with_random_ports;
 use integration::partition::DataNetwork::{Lan, Wan};
 use integration::{Pair, sockets, wait};
 use lab::cluster::Member;
@@ -76,6 +77,8 @@ fn failed_node_can_be_removed_only_after_its_peer_forces_quorum(sandbox: &Sandbo
 fn node_is_removed_and_replaced_without_restarting_its_peer(sandbox: &Sandbox) -> Result<()> {
     let mut pair = bootstrap_and_join(sandbox)?;
     let (stays, goes) = (Side::A, Side::B);
+    let text = with_random_ports("site.conf", &pair.running_config(stays)?);
+    pair.commit(stays, &text)?.expect_success("is committed")?;
     // Each node of a pair has half of the preassigned port blocks; a single node has all of them.
     let mut senders = Vec::new();
     ensure!(used_nat_port_block_parities(&pair, &mut senders)? == [true, false]);

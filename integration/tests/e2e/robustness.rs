@@ -188,7 +188,7 @@ fn list_files_recursively(directory: &Path) -> Result<Vec<PathBuf>> {
 fn full_disk_on_the_standby_is_reported_and_its_peer_keeps_working(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, disks) = pair_on_small_disks(sandbox, PairOptions::default())?;
+    let (mut pair, disks) = pair_on_small_disks(sandbox, random_port_options())?;
     let active = pair.wait_until_ready()?;
     let full = Member::Node(active.other());
     let disk = disk_of(&disks, active.other())?;
@@ -327,6 +327,13 @@ fn pair_on_small_disks(
         pair.start(member)?;
     }
     Ok((pair, disks))
+}
+
+fn random_port_options() -> PairOptions<'static> {
+    PairOptions {
+        edit_file: &integration::flows::with_random_ports,
+        ..PairOptions::default()
+    }
 }
 
 fn disk_of(disks: &[TestFileSystem], side: Side) -> Result<&TestFileSystem> {

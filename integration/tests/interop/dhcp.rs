@@ -3,10 +3,15 @@
 mod client;
 mod clocks;
 mod daemons;
+mod dns;
+mod hosts;
 mod options;
+mod own_traffic;
 pub(crate) mod programs;
+mod providers;
 mod server;
 mod storage;
+mod uplink;
 
 use anyhow::{Result, ensure};
 use integration::reply::string_field;
@@ -31,7 +36,16 @@ use self::daemons::{
     dns_keeps_using_the_learned_resolver_after_the_wan_lease_expires,
     dnsmasq_crash_loop_is_reported_as_one_continuous_fault,
 };
+use self::dns::{
+    local_names_and_domain_servers_need_no_upstream_resolver,
+    one_host_cannot_use_up_the_dns_forwarder,
+};
+use self::hosts::{
+    dhclient_dhcpcd_and_udhcpc_keep_their_leases_and_names_in_a_failover,
+    hosts_boot_from_the_network_and_a_cleared_lease_frees_its_reservation,
+};
 use self::options::dhcp_server_sends_every_option_type_without_dnsmasq;
+use self::own_traffic::the_dns_forwarder_works_beside_a_forward_of_all_ports;
 use self::programs::Dhclient;
 use self::server::{
     a_missing_dnsmasq_raises_an_alarm_and_a_failed_one_restarts,
@@ -42,17 +56,31 @@ use self::storage::{
     dhcp_keeps_leasing_addresses_when_both_disks_are_full,
     pair_with_lost_lease_files_renews_old_leases_without_duplicates,
 };
+use self::uplink::{
+    the_client_declines_a_used_address_and_copes_with_unusual_leases,
+    the_client_follows_dnsmasq_to_another_subnet, the_client_follows_isc_dhcpd_to_another_subnet,
+    the_client_follows_kea_to_another_subnet,
+};
 use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(leases_and_dns_survive_a_failover),
+    case!(local_names_and_domain_servers_need_no_upstream_resolver),
+    case!(one_host_cannot_use_up_the_dns_forwarder),
+    case!(the_dns_forwarder_works_beside_a_forward_of_all_ports),
     case!(dhcp_server_sends_every_option_type_without_dnsmasq),
+    case!(dhclient_dhcpcd_and_udhcpc_keep_their_leases_and_names_in_a_failover),
+    case!(hosts_boot_from_the_network_and_a_cleared_lease_frees_its_reservation),
     case!(dual_active_nodes_never_lease_the_same_address),
     case!(outdated_or_damaged_lease_file_causes_no_duplicate_lease),
     case!(a_missing_dnsmasq_raises_an_alarm_and_a_failed_one_restarts),
     case!(dhcp_relay_works_before_and_after_a_failover),
     case!(the_wan_lease_survives_a_failover_and_a_cold_start),
     case!(a_colliding_lease_is_refused_and_a_new_address_is_applied),
+    case!(the_client_follows_dnsmasq_to_another_subnet),
+    case!(the_client_follows_isc_dhcpd_to_another_subnet),
+    case!(the_client_follows_kea_to_another_subnet),
+    case!(the_client_declines_a_used_address_and_copes_with_unusual_leases),
     case!(wall_clock_steps_do_not_change_remaining_lease_times),
     case!(sessions_survive_takeover_with_an_expired_copy_of_the_wan_lease).slow(),
     case!(a_hung_dnsmasq_restarts_and_a_dead_resolver_is_reported),

@@ -6,10 +6,13 @@ pub(crate) mod differential;
 pub(crate) mod fast_path;
 pub(crate) mod link_layer;
 pub(crate) mod local_services;
+pub(crate) mod mdns;
 pub(crate) mod multi_wan;
 pub(crate) mod multicast;
 pub(crate) mod nat;
 pub(crate) mod office;
+pub(crate) mod on_link_gateways;
+pub(crate) mod sip;
 pub(crate) mod trunks;
 pub(crate) mod uplinks;
 

@@ -49,6 +49,7 @@ pub(crate) const CASES: &[Case] = &[
     .exclusive(),
     case!(options::bgp_between_loopbacks_follows_policy_and_can_be_cleared),
     case!(options::ospf_keys_and_filters_apply_at_commit).slow(),
+    case!(options::static_routes_through_on_link_gateways_are_redistributed).slow(),
     case!(restarts::frr_neighbour_keeps_ospf_routes_when_its_designated_router_fails_over).slow(),
     case!(restarts::bird_neighbour_keeps_ospf_routes_through_a_node_failure),
     case!(restarts::ospf_neighbour_keeps_routes_through_takeovers_at_default_timers)

@@ -2,6 +2,7 @@
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::process::Command;
 use std::sync::Arc;
 use std::thread;
 
@@ -9,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use integration::capture::Capture;
 use integration::reply::{array_field, string_field, u64_field};
 use integration::sockets::{bind_udp, receive_datagram, tcp_pair, transfer_bulk};
-use integration::{Pair, wait};
+use integration::{Pair, packages, wait};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -18,9 +19,11 @@ use parking_lot::Mutex;
 use serde_json::Value;
 
 use crate::TANDEM_BINARY;
+use crate::gateway::run_on_host;
 
 pub(crate) const CASES: &[Case] = &[
     case!(session_records_map_nat_ports_to_clients_across_a_failover),
+    case!(nfdump_shows_bytes_packets_times_and_icmp_types),
     case!(dead_collectors_do_not_delay_traffic_and_lost_records_are_counted).slow(),
 ];
 
@@ -223,6 +226,58 @@ fn check_captured_records(
     let bad = capture.matching_summaries("_ws.malformed || cflow.no_template_found")?;
     ensure!(bad.is_empty(), "{bad}");
     Ok(())
+}
+
+fn nfdump_shows_bytes_packets_times_and_icmp_types(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, "")?;
+    let (witness, directory) = (&pair.network.witness, pair.directory().join("flows"));
+    std::fs::create_dir(&directory)?;
+    let mut nfcapd = Command::new(packages::find_program("nfcapd")?);
+    nfcapd.args(["-b", "198.18.0.3", "-p", "4739", "-t", "2", "-w"]);
+    nfcapd.arg(&directory);
+    let _nfcapd = witness.spawn(nfcapd)?;
+    wait::until_true("nfcapd's socket", || {
+        Ok(run_on_host(witness, "ss -uln")?.contains(":4739"))
+    })?;
+    let collector =
+        "ipfix-collector flows ip-address 198.18.0.3\nipfix-collector flows protocol udp";
+    enable_collectors(&pair, active, collector)?;
+
+    let began = wait::monotonic_now();
+    let client = bind_udp(&pair.network.client, CLIENT.into())?;
+    let server = pair
+        .network
+        .server
+        .run(|| UdpSocket::bind((SERVER, 99)))??;
+    server.set_read_timeout(client.read_timeout()?)?;
+    for _ in 0..3 {
+        client.send_to(&[0; 100], (SERVER, 99))?;
+        server.send_to(&[0; 10], server.recv_from(&mut [0; 100])?.1)?;
+        receive_datagram(&client)?;
+    }
+    let busy = wait::monotonic_now().saturating_sub(began);
+    // The ping keeps the UDP session idle for a second.
+    run_on_host(&pair.network.client, &format!("ping -c 2 {SERVER}"))?;
+    pair.run_cli(active, &["delete", "sessions", "--force"])?
+        .expect_success("deleted")?;
+
+    let format = "fmt:%pr,%dp,%ipkt,%ibyt,%opkt,%obyt,%td";
+    let line = format!("nfdump -R {} -q -N -o {format}", directory.display());
+    wait::until_true("the records in nfdump", || {
+        let text = run_on_host(witness, &line)?.replace(' ', "");
+        let seconds = |prefix: &str| {
+            let duration = text.lines().find_map(|it| it.strip_prefix(prefix));
+            let seconds = duration.and_then(|it| it.rsplit(':').next()?.parse::<f64>().ok());
+            seconds.with_context(|| format!("no {prefix} in {text}"))
+        };
+        ensure!(seconds("17,99,0,0,0,0,")? < 0.1, "{text}");
+        ensure!(
+            seconds("17,99,3,384,3,114,")? < busy.as_secs_f64() + 0.5,
+            "{text}"
+        );
+        ensure!(seconds("1,8.0,2,168,2,168,")? > 0.0, "{text}");
+        Ok(true)
+    })
 }
 
 /// The number of sessions whose start and end records overfill a syslog queue.

@@ -5,10 +5,12 @@
 mod block_list;
 mod clients;
 mod denied;
+mod fairness;
 mod faults;
 mod layout;
 mod machine;
 mod model;
+mod overload;
 mod properties;
 mod rig;
 mod run;
@@ -25,16 +27,22 @@ use anyhow::{Context as _, Result};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 
+use fairness::{
+    a_guest_that_overloads_all_local_services_starves_nobody,
+    each_overload_starves_nobody_before_and_after_a_takeover,
+};
 use run::SiteRun;
 use schedule::Schedule;
 use scripted::{
     a_dead_wan_port_on_the_standby_prevents_a_switchover,
-    a_node_with_damaged_data_can_take_over_again, dead_provider_causes_no_failover,
-    dead_resolver_causes_no_failover, dead_vlan_causes_a_failover, dead_wan_port_causes_a_failover,
+    a_node_with_damaged_data_can_take_over_again, a_wide_port_forward_takes_no_dns_answer,
+    dead_provider_causes_no_failover, dead_resolver_causes_no_failover,
+    dead_vlan_causes_a_failover, dead_wan_port_causes_a_failover,
     expired_wan_lease_moves_traffic_to_the_second_uplink, firewall_rules_hold_without_a_quorum,
     link_that_cannot_receive_causes_a_failover, missing_dnsmasq_causes_a_failover,
-    saturated_cpus_cause_no_failover,
+    port_forwards_follow_the_modem_to_another_subnet, saturated_cpus_cause_no_failover,
     services_recover_when_the_provider_renumbers_during_a_failover,
+    services_return_when_the_modem_changes_its_subnet,
     services_survive_a_short_fixed_fault_schedule,
     services_work_through_the_peer_when_each_node_loses_a_different_link,
     site_recovers_when_the_resolver_fails_during_a_switch_outage,
@@ -80,7 +88,16 @@ pub(crate) const CASES: &[Case] = &[
     case!(services_recover_when_the_provider_renumbers_during_a_failover).slow(),
     case!(services_work_through_the_peer_when_each_node_loses_a_different_link).slow(),
     case!(site_recovers_when_the_resolver_fails_during_a_switch_outage).slow(),
+    case!(each_overload_starves_nobody_before_and_after_a_takeover)
+        .slow()
+        .exclusive(),
+    case!(services_return_when_the_modem_changes_its_subnet).slow(),
+    case!(port_forwards_follow_the_modem_to_another_subnet).slow(),
+    case!(a_wide_port_forward_takes_no_dns_answer).slow(),
     case!(services_survive_a_short_fixed_fault_schedule),
+    case!(a_guest_that_overloads_all_local_services_starves_nobody)
+        .slow()
+        .exclusive(),
     case!(firewall_rules_hold_without_a_quorum),
     case!(dead_wan_port_causes_a_failover),
     case!(a_dead_wan_port_on_the_standby_prevents_a_switchover),

@@ -1,18 +1,26 @@
 //! The DHCP client of one interface (RFC 2131 §4.4). It exists while the node is active there.
 
 mod lease;
+mod network;
+mod plan;
+mod replies;
+mod requests;
+mod status;
 #[cfg(test)]
 mod tests;
 
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::Ipv4Addr;
 
-use ipnet::Ipv4Net;
+use config::valid::DhcpClient;
 use types::MacAddr;
-use wire::dhcp::{CLIENT_PORT, Message, MessageType, option};
 
-pub use self::lease::Lease;
 use self::lease::OfferError;
-use crate::datagram::{BROADCAST, OutgoingMessage};
+pub use self::lease::{Lease, LeaseDetails};
+pub use self::network::{ClientNetwork, UplinkHealth};
+pub use self::plan::ClientPlan;
+pub(crate) use self::replies::ReplyOutcome;
+pub use self::status::{ClientCommand, ClientCommandError, ClientCounters, ClientStatus};
+use crate::datagram::OutgoingMessage;
 
 const FIRST_RETRY_MS: u64 = 2_000;
 /// How often the retransmission delay may double. With a lease, it grows to 64 s.
@@ -21,6 +29,12 @@ const MAX_RETRY_DOUBLINGS: u32 = 5;
 const MAX_DISCOVER_RETRY_MS: u64 = 6_000;
 /// Unanswered requests after which the client abandons an offer.
 const MAX_REQUEST_ATTEMPTS: u32 = 2;
+/// Unanswered verifications after which a client with a working gateway also sends DISCOVER.
+const REBOOT_ATTEMPTS: u32 = 3;
+/// While the gateway is down: the delay after a verification, and that after a DISCOVER.
+const URGENT_RETRY_MS: (u64, u64) = (1_000, 3_000);
+/// The number of ARP probes for a new address, and the wait after each.
+const ADDRESS_PROBES: (u32, u64) = (3, 150);
 /// How long a newly started client keeps the address of an expired lease, which the peer may have renewed. It requests
 /// a confirmation during the first half, and then a new lease on that address.
 const EXPIRED_LEASE_HOLD_MS: u64 = 10_000;
@@ -32,62 +46,105 @@ enum ClientState {
         address: Ipv4Addr,
         server: Ipv4Addr,
     },
-    /// The client uses a stored lease, and requests its confirmation from any server.
-    Verifying,
+    /// The client probes the address of `Client::granted` before it uses it.
+    Checking,
+    /// The client uses a stored lease, and verifies it by INIT-REBOOT. Without an answer, it alternates that request
+    /// with DISCOVER.
+    Rebooting,
     Bound,
     Renewing,
     Rebinding,
+    /// An operator has released the lease. The client sends nothing.
+    Released,
 }
 
-/// The effect of a DHCP server's reply on the client.
-#[derive(Debug, Eq, PartialEq)]
-pub(crate) enum ReplyOutcome {
-    Ignored,
-    OfferAccepted,
-    Leased(Lease),
-    Revoked,
+/// What the caller of [`Client::poll`] must do.
+#[derive(Debug)]
+pub(crate) enum Action {
+    Send(Box<OutgoingMessage>),
+    /// Send an ARP probe for the address, and pass the replies to [`Client::receive_arp`].
+    Probe(Ipv4Addr),
+    /// Store and use the lease.
+    Bind(Lease),
+}
+
+/// How a client presents itself to servers. A change restarts the client.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(crate) struct ClientIdentity {
+    pub(crate) mac: MacAddr,
+    pub(crate) id: Vec<u8>,
+    /// Whether the default identifier derives from the cluster's name. Each lease records it.
+    pub(crate) has_cluster_id: bool,
+    pub(crate) settings: DhcpClient,
 }
 
 pub(crate) struct Client {
-    pub(crate) mac: MacAddr,
+    pub(crate) identity: ClientIdentity,
     /// Why the client rejected the last offer.
     pub(crate) last_offer_error: Option<OfferError>,
     /// The lease that a server last granted or refused to this client.
     pub(crate) last_granted_or_refused: Option<Lease>,
     started_ms: u64,
-    id: Vec<u8>,
     state: ClientState,
+    health: UplinkHealth,
+    /// The lease whose address is being probed.
+    granted: Option<Lease>,
+    /// Whether the client declined the last lease that it was granted.
+    has_declined: bool,
     xid: u32,
+    secs: u16,
     attempts: u32,
+    /// When the first message with this `xid` was sent.
+    began_ms: u64,
     sent_ms: u64,
-    /// The retransmission delay, counted from `sent_ms`.
-    retry_delay_ms: u64,
+    /// When the next message or probe of the current state is due.
+    due_ms: u64,
+    /// The client sends nothing before this time, whatever its state.
+    paused_until_ms: u64,
 }
 
 impl Client {
-    pub(crate) fn new(mac: MacAddr, client_id: Vec<u8>, now_ms: u64) -> Self {
+    pub(crate) fn new(identity: ClientIdentity, now_ms: u64) -> Self {
         Self {
-            mac,
+            identity,
             last_offer_error: None,
             last_granted_or_refused: None,
             started_ms: now_ms,
-            id: client_id,
-            state: ClientState::Verifying,
+            state: ClientState::Rebooting,
+            health: UplinkHealth::Working,
+            granted: None,
+            has_declined: false,
             xid: 0,
+            secs: 0,
             attempts: 0,
+            began_ms: 0,
             sent_ms: 0,
-            retry_delay_ms: 0,
+            due_ms: 0,
+            paused_until_ms: 0,
         }
     }
 
     pub(crate) fn state_name(&self) -> &'static str {
         match self.state {
             ClientState::Selecting => "selecting",
-            ClientState::Requesting { .. } => "requesting",
+            ClientState::Requesting { .. } | ClientState::Checking => "requesting",
+            ClientState::Rebooting => "rebooting",
             ClientState::Bound => "bound",
             ClientState::Renewing => "renewing",
-            ClientState::Verifying | ClientState::Rebinding => "rebinding",
+            ClientState::Rebinding => "rebinding",
+            ClientState::Released => "released",
         }
+    }
+
+    /// Whether the client waits for replies to its ARP probes.
+    pub(crate) fn is_checking(&self) -> bool {
+        self.state == ClientState::Checking
+    }
+
+    /// When the next retransmission is due. The caller also polls once a second, for the lease's timers.
+    pub(crate) fn next_deadline_ms(&self) -> Option<u64> {
+        let is_idle = matches!(self.state, ClientState::Bound | ClientState::Released);
+        (!is_idle).then_some(self.due_ms.max(self.paused_until_ms))
     }
 
     /// Whether the node may still use the address of `lease`.
@@ -99,20 +156,56 @@ impl Client {
         !lease.is_withdrawn() && now_ms < lease.expires_ms.max(self.started_ms + hold_ms)
     }
 
+    /// Makes the next poll verify the lease, or search for one.
+    pub(crate) fn restart(&mut self) {
+        self.enter_state(ClientState::Rebooting);
+        self.paused_until_ms = 0;
+    }
+
+    /// Records the state of the uplink. A new failure starts a verification, and a recovery repeats an unanswered one.
+    pub(crate) fn set_health(&mut self, health: UplinkHealth) {
+        let before = std::mem::replace(&mut self.health, health);
+        let restarts = match self.state {
+            ClientState::Rebooting => health != before,
+            ClientState::Bound | ClientState::Renewing | ClientState::Rebinding => health > before,
+            ClientState::Selecting
+            | ClientState::Requesting { .. }
+            | ClientState::Checking
+            | ClientState::Released => false,
+        };
+        if restarts {
+            self.enter_state(ClientState::Rebooting);
+        }
+    }
+
     fn next_state(&self, lease: Option<&Lease>, now_ms: u64) -> ClientState {
+        let interval_ms = self.health.verification_interval_ms();
+        let is_doubtful = interval_ms.is_some_and(|it| now_ms >= self.began_ms + it);
         match (self.state, lease) {
-            (ClientState::Requesting { .. }, None) if self.attempts <= MAX_REQUEST_ATTEMPTS => {
+            (ClientState::Checking, _) => self.state,
+            (ClientState::Requesting { .. }, _)
+                if self.attempts < MAX_REQUEST_ATTEMPTS || now_ms < self.due_ms =>
+            {
                 self.state
             }
             (_, None) => ClientState::Selecting,
-            (ClientState::Selecting | ClientState::Requesting { .. }, Some(_)) => {
-                ClientState::Verifying
-            }
+            (
+                ClientState::Selecting | ClientState::Requesting { .. } | ClientState::Released,
+                Some(_),
+            ) => ClientState::Rebooting,
             // The timers of a stored lease are estimates, so only an answer leads to `Bound`.
-            (ClientState::Verifying, Some(lease))
-                if self.attempts <= MAX_REQUEST_ATTEMPTS || now_ms < lease.renews_ms =>
+            (ClientState::Rebooting, Some(lease))
+                if self.attempts < REBOOT_ATTEMPTS
+                    || now_ms < lease.renews_ms
+                    || self.health == UplinkHealth::GatewayDown =>
             {
-                ClientState::Verifying
+                ClientState::Rebooting
+            }
+            (ClientState::Bound, Some(_)) if is_doubtful => ClientState::Rebooting,
+            (ClientState::Renewing | ClientState::Rebinding, Some(_))
+                if self.health == UplinkHealth::GatewayDown =>
+            {
+                ClientState::Rebooting
             }
             (_, Some(lease)) if now_ms >= lease.rebinds_ms => ClientState::Rebinding,
             (_, Some(lease)) if now_ms >= lease.renews_ms => ClientState::Renewing,
@@ -120,105 +213,85 @@ impl Client {
         }
     }
 
-    /// Advances the client's state, and returns the DISCOVER or REQUEST that is due, if any. `last` is the stored
-    /// lease, which may have expired.
+    /// Advances the client's state, and returns the action that is due, if any. `last` is the stored lease, which may
+    /// have ended.
     pub(crate) fn poll(
         &mut self,
         last: Option<&Lease>,
         now_ms: u64,
         random: u32,
-    ) -> Option<OutgoingMessage> {
+    ) -> Option<Action> {
         let lease = last.filter(|it| self.is_lease_valid(it, EXPIRED_LEASE_HOLD_MS / 2, now_ms));
-        let state = self.next_state(lease, now_ms);
+        let state = if last.is_some_and(Lease::is_released) {
+            ClientState::Released
+        } else {
+            self.next_state(lease, now_ms)
+        };
         if state != self.state {
             self.enter_state(state);
         }
-        if state == ClientState::Bound || now_ms.abs_diff(self.sent_ms) < self.retry_delay_ms {
+        if now_ms < self.next_deadline_ms()? {
             return None;
         }
-        if self.attempts == 0 && !matches!(state, ClientState::Requesting { .. }) {
-            self.xid = random;
+        if state == ClientState::Checking {
+            return self.continue_check(now_ms);
         }
+        // A request for an offer repeats the `xid` and `secs` of the DISCOVER (RFC 2131 §4.4.1).
+        if !matches!(state, ClientState::Requesting { .. }) {
+            if self.attempts == 0 {
+                (self.xid, self.began_ms) = (random, now_ms);
+            }
+            let seconds = now_ms.saturating_sub(self.began_ms) / 1_000;
+            self.secs = u16::try_from(seconds).unwrap_or(u16::MAX);
+        }
+        let request = self.next_request(lease, last);
         self.sent_ms = now_ms;
+        self.due_ms = now_ms + self.retry_delay_ms(lease, now_ms, random);
+        self.attempts += 1;
+        Some(Action::Send(Box::new(request)))
+    }
+
+    /// Whether the next message is a DISCOVER.
+    fn is_discover_due(&self) -> bool {
+        let may_search =
+            self.health == UplinkHealth::GatewayDown || self.attempts >= REBOOT_ATTEMPTS;
+        let is_its_turn = self.state == ClientState::Rebooting && self.attempts % 2 == 1;
+        self.state == ClientState::Selecting || may_search && is_its_turn
+    }
+
+    /// The delay after the message that is about to be sent.
+    fn retry_delay_ms(&self, lease: Option<&Lease>, now_ms: u64, random: u32) -> u64 {
+        let jitter_ms = u64::from(random % 1_000);
+        if self.state == ClientState::Rebooting && self.health == UplinkHealth::GatewayDown {
+            return if self.is_discover_due() {
+                URGENT_RETRY_MS.1 + jitter_ms
+            } else {
+                URGENT_RETRY_MS.0
+            };
+        }
         let limit_ms = lease.map_or(MAX_DISCOVER_RETRY_MS, |it| {
             (it.expires_ms.saturating_sub(now_ms) / 2).max(FIRST_RETRY_MS)
         });
         let backoff_ms = FIRST_RETRY_MS << self.attempts.min(MAX_RETRY_DOUBLINGS);
-        self.retry_delay_ms = backoff_ms.min(limit_ms) + u64::from(random % 1_000);
-        self.attempts += 1;
-
-        let kind = if state == ClientState::Selecting {
-            MessageType::DISCOVER
-        } else {
-            MessageType::REQUEST
-        };
-        let mut message = Message::new(kind, self.xid, self.mac);
-        message.set(option::CLIENT_ID, self.id.clone());
-        let wanted = [option::SUBNET_MASK, option::ROUTER, option::DOMAIN_SERVER];
-        message.set(option::PARAMETER_LIST, wanted);
-        if let ClientState::Requesting { address, server } = state {
-            message.set(option::REQUESTED_ADDRESS, address.octets());
-            message.set(option::SERVER_ID, server.octets());
-        } else if let Some(lease) = lease {
-            message.ciaddr = lease.address.addr();
-        } else if let Some(expired) = last {
-            message.set(option::REQUESTED_ADDRESS, expired.address.addr().octets());
-        }
-        let renewed = lease.filter(|_| state == ClientState::Renewing);
-        let dst = renewed.map_or(BROADCAST, |it| (it.next_hop, it.server));
-        Some(OutgoingMessage {
-            src: SocketAddrV4::new(message.ciaddr, CLIENT_PORT),
-            dst,
-            message,
-        })
+        backoff_ms.min(limit_ms) + jitter_ms
     }
 
-    /// Handles a reply from the neighbour `from`. `subnets` are those of the other interfaces.
-    pub(crate) fn receive(
-        &mut self,
-        reply: &Message,
-        from: MacAddr,
-        subnets: &[Ipv4Net],
-    ) -> ReplyOutcome {
-        let kind = reply.kind();
-        let is_answer = matches!(kind, Some(MessageType::ACK | MessageType::NAK));
-        let is_expected = match self.state {
-            ClientState::Selecting => kind == Some(MessageType::OFFER),
-            ClientState::Requesting { server, .. } => {
-                is_answer && reply.option_address(option::SERVER_ID) == Some(server)
-            }
-            ClientState::Verifying | ClientState::Renewing | ClientState::Rebinding => is_answer,
-            ClientState::Bound => false,
-        };
-        if !is_expected || self.attempts == 0 || reply.xid != self.xid || reply.chaddr != self.mac {
-            return ReplyOutcome::Ignored;
+    /// Sends the next ARP probe, or binds the granted lease if no host has answered.
+    fn continue_check(&mut self, now_ms: u64) -> Option<Action> {
+        let (probes, interval_ms) = ADDRESS_PROBES;
+        if self.attempts < probes {
+            self.attempts += 1;
+            self.due_ms = now_ms + interval_ms;
+            return Some(Action::Probe(self.granted.as_ref()?.address.addr()));
         }
-        if kind == Some(MessageType::NAK) {
-            self.enter_state(ClientState::Selecting);
-            // A server that refuses its own offers must not cause a busy loop.
-            self.retry_delay_ms = FIRST_RETRY_MS;
-            return ReplyOutcome::Revoked;
-        }
-        let lease = Lease::from_reply(reply, from, self.sent_ms)
-            .and_then(|it| it.check_overlap(subnets).map(|()| it));
-        self.last_offer_error = lease.as_ref().err().copied();
-        match lease {
-            Err(_) => ReplyOutcome::Ignored,
-            Ok(lease) if is_answer => {
-                self.enter_state(ClientState::Bound);
-                ReplyOutcome::Leased(lease)
-            }
-            Ok(offer) => {
-                self.enter_state(ClientState::Requesting {
-                    address: offer.address.addr(),
-                    server: offer.server,
-                });
-                ReplyOutcome::OfferAccepted
-            }
-        }
+        let lease = self.granted.take()?;
+        self.has_declined = false;
+        self.enter_state(ClientState::Bound);
+        Some(Action::Bind(lease))
     }
 
     fn enter_state(&mut self, state: ClientState) {
-        (self.state, self.attempts, self.retry_delay_ms) = (state, 0, 0);
+        (self.state, self.attempts, self.due_ms) = (state, 0, 0);
+        self.granted = None;
     }
 }

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 
 use types::MacAddr;
-use wire::dhcp::{CLIENT_PORT, Message, MessageType, SERVER_PORT};
+use wire::dhcp::{CLIENT_PORT, Message, MessageType, SERVER_PORT, option};
 use wire::{Frame, Payload};
 
 pub(crate) const BROADCAST: (MacAddr, Ipv4Addr) = (MacAddr::BROADCAST, Ipv4Addr::BROADCAST);
@@ -34,13 +34,29 @@ impl IncomingMessage {
         let message = Message::parse(payload)?;
         let is_host =
             message.chaddr != MacAddr::ZERO && !message.chaddr.is_multicast_or_broadcast();
-        is_host.then_some(Self {
+        (is_host && has_valid_option_lengths(&message)).then_some(Self {
             src_mac: ip.src_mac,
             src,
             dst_port,
             message,
         })
     }
+}
+
+/// Whether the options that identify the message, its addresses and its client have usable lengths. Longer values than
+/// necessary are tolerated, because some clients repeat an option.
+fn has_valid_option_lengths(message: &Message) -> bool {
+    let lengths = [
+        (option::MESSAGE_TYPE, 1..=usize::MAX),
+        (option::REQUESTED_ADDRESS, 4..=usize::MAX),
+        (option::SERVER_ID, 4..=usize::MAX),
+        (option::CLIENT_ID, 0..=255),
+    ];
+    lengths.iter().all(|(code, valid)| {
+        message
+            .get(*code)
+            .is_none_or(|it| valid.contains(&it.len()))
+    })
 }
 
 #[derive(Debug)]

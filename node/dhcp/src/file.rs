@@ -76,7 +76,8 @@ pub(crate) fn encode(
         server_leases: RemainingTimes::from_timers(durable.server_lease_timers(), now.monotonic_ms),
         client_leases: RemainingTimes::from_timers(durable.client_lease_timers(), now.monotonic_ms),
     };
-    let mut bytes = postcard::to_extend(&(durable, timers), [MAGIC, &[FORMAT_VERSION]].concat())
+    let mut bytes = postcard::to_extend(&(&*durable, timers), [MAGIC, &[FORMAT_VERSION]].concat())
+        .and_then(|bytes| durable.write_client_details(bytes))
         .map_err(io::Error::other)?;
     bytes.extend(crc32fast::hash(&bytes).to_be_bytes());
     Ok(bytes)
@@ -90,31 +91,48 @@ pub(crate) fn decode(
     let intact = bytes
         .split_last_chunk()
         .filter(|(body, sum)| crc32fast::hash(body).to_be_bytes() == **sum);
-    let (mut durable, rest) = match intact.and_then(|(body, _)| body.strip_prefix(MAGIC)) {
-        Some([FORMAT_VERSION, table @ ..]) => {
-            postcard::take_from_bytes(table).map_err(io::Error::other)
-        }
-        Some([version, ..]) => Err(io::Error::other(format!(
-            "format version {version} is not supported"
-        ))),
-        Some([]) | None => Err(io::Error::new(
-            ErrorKind::InvalidData,
-            "the checksum is wrong",
-        )),
-    }?;
+    let (mut durable, rest): (PersistentLeases, _) =
+        match intact.and_then(|(body, _)| body.strip_prefix(MAGIC)) {
+            Some([FORMAT_VERSION, table @ ..]) => {
+                postcard::take_from_bytes(table).map_err(io::Error::other)
+            }
+            Some([version, ..]) => Err(io::Error::other(format!(
+                "format version {version} is not supported"
+            ))),
+            Some([]) | None => Err(io::Error::new(
+                ErrorKind::InvalidData,
+                "the checksum is wrong",
+            )),
+        }?;
     let timers = match rest {
         [] => SavedTimers {
             unix_ms: now.unix_ms,
             ..SavedTimers::default()
         },
-        _ => postcard::from_bytes(rest).map_err(io::Error::other)?,
+        _ => postcard::take_from_bytes(rest)
+            .and_then(|(timers, rest)| durable.read_client_details(rest).map(|()| timers))
+            .map_err(io::Error::other)?,
     };
     timers.restore(&mut durable, now, uptime);
     Ok(durable)
 }
 
+/// Reads the lease file at `path`. If it is damaged, a copy is kept beside it.
 pub(crate) fn read(path: &Path, now: Now) -> io::Result<PersistentLeases> {
-    decode(&std::fs::read(path)?, now, Uptime::read())
+    let result = decode(&std::fs::read(path)?, now, Uptime::read());
+    if result.as_ref().is_err_and(is_missing_or_corrupt) {
+        keep_damaged_copy(path);
+    }
+    result
+}
+
+/// Links the lease file as `dhcp.damaged`, so that its contents outlast the next write. A link needs no disk space.
+fn keep_damaged_copy(path: &Path) {
+    let copy = path.with_extension("damaged");
+    let _may_be_absent = std::fs::remove_file(&copy);
+    if let Err(error) = std::fs::hard_link(path, &copy) {
+        tracing::warn!(%error, file = %copy.display(), "cannot keep the damaged DHCP lease file");
+    }
 }
 
 /// Whether an error of [`read`] means that the lease file is missing or corrupt, so that it may be overwritten.

@@ -1,48 +1,36 @@
 //! The DNS actor. It supervises dnsmasq, carries its packets and monitors the upstream resolvers.
 
+mod dnsmasq;
 mod health;
 mod link;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use runtime::actor::{Actor, Event};
-use runtime::daemon::{DaemonPolicy, Supervisor};
+use runtime::daemon::Supervisor;
 use runtime::{Clock, watch};
-use tokio::process::Command;
-use types::Instant;
+use types::{Instant, LimitHits};
 
+use self::dnsmasq::SUPERVISOR_POLICY;
 use self::health::{DnsmasqHealth, Failure};
+use self::link::DnsmasqLink;
 pub use self::link::query_source_address;
-use self::link::{DnsmasqLink, HOSTS_DIRECTORY};
 use crate::network::DnsNetwork;
 use crate::plan::Plan;
-use crate::resolvers::ResolverMonitor;
+use crate::resolvers::ServerMonitors;
 use crate::service::Outputs;
-use crate::status::{DnsStatus, GrantedLease};
+use crate::status::DnsStatus;
+use crate::traffic::{DnsCounters, DnsTrafficFilter};
 
-const DNSMASQ_CONF_PATH: &str = "/run/dnsmasq.conf";
 /// The interval at which dnsmasq's health and the upstream resolvers are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// dnsmasq counts as hung after this many unanswered health queries. A stall of the whole node counts as only one.
 const MAX_HEALTH_QUERIES: u32 = 16;
 const HEALTH_QUERY_TIMEOUT: Duration = Duration::from_millis(250);
-/// Host names that are never published in DNS for a DHCP client, which would then get other hosts' traffic.
-const RESERVED_HOST_NAMES: [&str; 3] = ["wpad", "isatap", "localhost"];
-
-const SUPERVISOR_POLICY: DaemonPolicy = DaemonPolicy {
-    max_restart_delay: Duration::from_millis(900),
-    // dnsmasq logs each change of the hosts file.
-    log_filter: |line| {
-        let message = line.split_once(": ").map_or(line, |(_, message)| message);
-        let is_hosts_change = line.contains(HOSTS_DIRECTORY);
-        Some(if is_hosts_change { "" } else { message })
-    },
-    log_failure: |message, again_in| tracing::warn!(?again_in, "{message}"),
-};
 
 pub(crate) enum ForwarderMessage {
     /// The DHCP and DNS settings or the hosts file have changed.
@@ -59,10 +47,12 @@ pub(crate) struct Forwarder<N: DnsNetwork> {
     plan: watch::Receiver<Plan>,
     hosts_file: watch::Receiver<String>,
     pub(crate) status: watch::Sender<DnsStatus>,
+    pub(crate) counters: watch::Sender<DnsCounters>,
     daemon: Supervisor,
+    traffic: DnsTrafficFilter,
     instance: Option<DnsmasqInstance<N::Port>>,
     health: DnsmasqHealth,
-    monitor: ResolverMonitor,
+    monitor: ServerMonitors,
     /// When the upstream resolvers are next checked; `None` if no DNS forwarder is configured.
     resolver_check_at: Option<Instant>,
     /// Whether this node was active and dnsmasq healthy at the last check of the upstream resolvers.
@@ -84,7 +74,10 @@ impl<N: DnsNetwork> Actor for Forwarder<N> {
     async fn receive(&mut self) -> Option<ForwarderMessage> {
         let link = async {
             match &mut self.instance {
-                Some(instance) => instance.link.forward_until_health_answer().await,
+                Some(DnsmasqInstance { link, .. }) => {
+                    link.forward_until_health_answer(&mut self.traffic, self.clock)
+                        .await
+                }
                 None => std::future::pending().await,
             }
         };
@@ -129,10 +122,15 @@ impl<N: DnsNetwork> Actor for Forwarder<N> {
                 }
                 self.check_health(now).await;
                 if self.resolver_check_at.is_some_and(|at| now >= at) {
+                    self.traffic.expire(now);
                     self.check_resolvers(&plan).await;
                 }
             }
         }
+        self.counters.send_if_changed(DnsCounters {
+            daemon_failures: self.daemon.state().failure_count.into(),
+            ..self.traffic.counters()
+        });
         let has_answer = || self.monitor.has_answer();
         self.status.send_if_changed(DnsStatus {
             error: self.health.fault.clone(),
@@ -151,25 +149,33 @@ impl<N: DnsNetwork> Forwarder<N> {
             plan: dhcp.plan.subscribe(),
             hosts_file: dhcp.hosts_file.subscribe(),
             status: watch::Sender::default(),
+            counters: watch::Sender::default(),
+            traffic: DnsTrafficFilter::new(),
             daemon: Supervisor::new("dnsmasq".to_owned(), SUPERVISOR_POLICY, clock),
             instance: None,
             health: DnsmasqHealth::default(),
-            monitor: ResolverMonitor::default(),
+            monitor: ServerMonitors::default(),
             resolver_check_at: None,
             can_reach_resolvers: false,
         }
     }
 
-    /// Starts, restarts or stops dnsmasq to match `plan`. New addresses and names need no restart.
+    /// The record of the hosts that have exceeded their share of the forwarder.
+    pub(crate) fn limit_hits(&self) -> LimitHits {
+        self.traffic.limit_hits.clone()
+    }
+
+    /// Starts, restarts or stops dnsmasq to match `plan`. The names of DHCP clients need no restart.
     async fn reconcile(&mut self, plan: &Plan) {
-        let (wanted, mut addresses) = (dnsmasq_config(plan), plan.dns_addresses());
-        addresses.extend(plan.resolvers.iter().copied().map(query_source_address));
+        let (wanted, mut addresses) = (dnsmasq::configuration(plan), plan.dns_addresses());
+        addresses.extend(plan.dns_servers().into_iter().map(query_source_address));
         let is_outdated = |it: &mut DnsmasqInstance<_>| {
             Some(&it.configuration) != wanted.as_ref() || !it.link.addresses.is_subset(&addresses)
         };
         let is_replaced = self.instance.take_if(is_outdated).is_some();
         if is_replaced {
             self.daemon.stop();
+            self.traffic.restart(0);
         }
         let Some(wanted) = wanted else {
             (self.health, self.monitor) = Default::default();
@@ -181,6 +187,7 @@ impl<N: DnsNetwork> Forwarder<N> {
             self.start(wanted, &addresses).await;
         }
         let hosts = self.hosts_file.get();
+        self.traffic.set_client_names(&hosts, &plan.zones);
         if let Some(instance) = &mut self.instance
             && let Err(error) = instance.link.update(&addresses, hosts).await
         {
@@ -194,6 +201,7 @@ impl<N: DnsNetwork> Forwarder<N> {
             let why = format!("is missing at {program}: install the package dnsmasq-base");
             return self.kill_and_restart(Failure::NotInstalled, why);
         }
+        let connection_limit = dnsmasq::connection_limit(&self.program).await;
         let opening = DnsmasqLink::open(self.network.clone(), self.plan.clone(), addresses);
         let link = match opening.await {
             Ok(link) => link,
@@ -203,11 +211,12 @@ impl<N: DnsNetwork> Forwarder<N> {
             }
         };
         let (program, text) = (self.program.clone(), configuration.clone());
-        let prepare = move || dnsmasq_command(&program, &text);
+        let prepare = move || dnsmasq::command(&program, &text, connection_limit);
         self.daemon.start(&link.namespace, prepare).await;
         if self.daemon.state().running.is_none() {
             return self.record_failure(Failure::Unresponsive);
         }
+        self.traffic.restart(connection_limit);
         self.instance = Some(DnsmasqInstance {
             link,
             configuration,
@@ -224,7 +233,7 @@ impl<N: DnsNetwork> Forwarder<N> {
             return;
         };
         // A flood can displace the query from dnsmasq's socket, so replies to clients since the first attempt count too.
-        if instance.link.traffic.take_has_answered_client() && instance.health_queries > 0 {
+        if self.traffic.take_has_answered_client() && instance.health_queries > 0 {
             self.record_health_answer(now);
         } else if instance.health_queries == MAX_HEALTH_QUERIES {
             self.kill_and_restart(Failure::Unresponsive, "does not answer".to_owned());
@@ -249,13 +258,12 @@ impl<N: DnsNetwork> Forwarder<N> {
         let shared = &plan.shared_dns_interfaces;
         let is_active = shared.is_empty() || shared.iter().any(|it| self.network.is_active(*it));
         self.can_reach_resolvers = is_active && self.health.fault.is_none();
-        let mut link = self.instance.as_mut().map(|it| &mut it.link);
+        let link = self.instance.as_mut().map(|it| &mut it.link);
         // A restart pauses the measurement. A lasting failure is a fault of its own.
         if link.is_some() || !self.can_reach_resolvers {
-            let answers = link.as_mut().map(|it| it.traffic.take_answers());
-            let answers = answers.unwrap_or_default();
-            let (resolvers, can_reach) = (&plan.resolvers, self.can_reach_resolvers);
-            let due = self.monitor.finish_check(resolvers, can_reach, answers);
+            let answers = std::mem::take(&mut self.traffic.resolver_answers);
+            let can_reach = self.can_reach_resolvers;
+            let due = self.monitor.finish_check(plan, can_reach, &answers);
             if let Some(link) = link {
                 link.probe_resolvers(due).await;
             }
@@ -270,66 +278,10 @@ impl<N: DnsNetwork> Forwarder<N> {
     /// Records the last failure of dnsmasq in its health state, and destroys its namespaces.
     fn record_failure(&mut self, failure: Failure) {
         self.instance = None;
+        self.traffic.restart(0);
         if let Some((_, why)) = &self.daemon.state().last_failure {
             self.health
                 .record_failure(failure, format!("dnsmasq {why}"));
         }
     }
-}
-
-/// Renders dnsmasq's configuration file; `None` if `plan` has no DNS forwarder.
-fn dnsmasq_config(plan: &Plan) -> Option<String> {
-    let mut lines = [
-        "cache-size=10000",
-        "dns-forward-max=500",
-        "edns-packet-max=1232",
-        "domain-needed",
-        "fast-dns-retry",
-    ]
-    .map(str::to_owned)
-    .to_vec();
-    lines.push(format!("hostsdir={HOSTS_DIRECTORY}"));
-    let server = |ip: &IpAddr| format!("server={ip}@{}", query_source_address(*ip));
-    lines.extend(plan.resolvers.iter().map(server));
-    (!plan.dns_listen_addresses.is_empty()).then(|| lines.join("\n") + "\n")
-}
-
-/// Writes dnsmasq's configuration in the namespace, and returns its command line.
-fn dnsmasq_command(program: &Path, configuration: &str) -> io::Result<Command> {
-    std::fs::write(DNSMASQ_CONF_PATH, configuration)?;
-    let mut command = Command::new(program);
-    command.env_clear();
-    command.arg(format!("--conf-file={DNSMASQ_CONF_PATH}"));
-    command.args([
-        "--keep-in-foreground",
-        "--log-facility=-",
-        "--pid-file=",
-        "--no-resolv",
-        "--no-hosts",
-    ]);
-    // dnsmasq changes to the user `nobody`, which an unprivileged user namespace does not have.
-    if std::fs::read("/proc/self/setgroups").is_ok_and(|it| it.starts_with(b"deny")) {
-        command.args(["--user=root", "--group="]);
-    }
-    Ok(command)
-}
-
-/// Renders a hosts file of the DHCP clients that have a host name and a domain. If two share a name, the lease that
-/// ends later wins.
-pub(crate) fn hosts_file(plan: &Plan, mut leases: Vec<GrantedLease>) -> String {
-    leases.retain(|it| {
-        !it.is_declined
-            && !it.host_name.is_empty()
-            && !RESERVED_HOST_NAMES.contains(&it.host_name.as_str())
-    });
-    leases.sort_by_key(|it| it.expires_ms);
-    let entry = |lease: &GrantedLease| {
-        let server = plan.servers.get(&lease.interface)?;
-        let options = server.options_for(lease.address);
-        let name = format!("{}.{}", lease.host_name, options.domain_name?);
-        let line = format!("{} {name}\n", lease.address);
-        Some((name, line))
-    };
-    let entries: BTreeMap<_, _> = leases.iter().filter_map(entry).collect();
-    entries.into_values().collect()
 }

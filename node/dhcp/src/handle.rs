@@ -11,14 +11,16 @@ use runtime::{Clock, Subsystem, watch};
 use tokio::sync::oneshot;
 use types::Giid;
 
+use crate::client::{ClientCommand, ClientCommandError, ClientStatus};
 use crate::forwarder::Forwarder;
 use crate::network::{DnsNetwork, Network};
 use crate::plan::Plan;
-use crate::service::{Call, DhcpActor, Outputs};
+use crate::service::{Call, ClearedLeases, DhcpActor, LeaseSelector, Outputs};
 use crate::status::{self, DnsStatus, Fault, GrantedLease, Status};
 use crate::store::LeaseStore;
 use crate::table::{Acknowledgement, LeaseUpdate};
 use crate::time::Now;
+use crate::traffic::DnsCounters;
 
 /// The capacity of the DHCP actor's call queue. Callers wait when it is full.
 const CALL_QUEUE_CAPACITY: usize = 16;
@@ -43,6 +45,8 @@ pub struct Handle {
     outputs: Outputs,
     is_replicating: watch::Receiver<bool>,
     dns_status: watch::Receiver<DnsStatus>,
+    dns_counters: watch::Receiver<DnsCounters>,
+    dns_limit_hits: types::LimitHits,
 }
 
 /// Loads the lease file and starts the actors.
@@ -62,6 +66,7 @@ pub fn start(
     let service = DhcpActor::new(network, store, queue, outputs.clone(), clock);
     let forwarder = Forwarder::new(settings.dnsmasq_program, dns_network, &outputs, clock);
     let dns_status = forwarder.status.subscribe();
+    let (dns_counters, dns_limit_hits) = (forwarder.counters.subscribe(), forwarder.limit_hits());
     subsystem.spawn_actor("dhcp", clock, service);
     subsystem.spawn_actor("dns forwarder", clock, forwarder);
     Handle {
@@ -69,6 +74,8 @@ pub fn start(
         outputs,
         is_replicating,
         dns_status,
+        dns_counters,
+        dns_limit_hits,
     }
 }
 
@@ -108,6 +115,38 @@ impl Handle {
         self.call(Call::ListGranted).await.unwrap_or_default()
     }
 
+    /// Ends the selected leases of one DHCP server or of all, and waits for the disk and a reachable peer. Returns
+    /// `None` if the actor has ended.
+    pub async fn clear_leases(
+        &self,
+        selector: LeaseSelector,
+        interface: Option<Giid>,
+    ) -> Option<ClearedLeases> {
+        self.call(|reply| Call::ClearLeases(selector, interface, reply))
+            .await
+    }
+
+    /// The requests that were refused because their host was at a limit.
+    pub fn limit_hits(&self) -> types::LimitHits {
+        self.outputs.limit_hits.clone()
+    }
+
+    /// Gives `command` to the DHCP client on `interface`, and returns its state before any server has answered.
+    pub async fn command_client(
+        &self,
+        interface: Giid,
+        command: ClientCommand,
+    ) -> Result<ClientStatus, ClientCommandError> {
+        let call = |reply| Call::CommandClient((interface, command), reply);
+        let result = self.call(call).await;
+        result.unwrap_or(Err(ClientCommandError::Stopped))
+    }
+
+    /// Watches the snapshots of the DHCP services.
+    pub fn watch_status(&self) -> watch::Receiver<Status> {
+        self.outputs.status.subscribe()
+    }
+
     /// Watches the addresses leased by this router's DHCP clients, which enter the running configuration.
     pub fn client_leases(&self) -> watch::Receiver<Leases> {
         self.outputs.leases.subscribe()
@@ -131,6 +170,16 @@ impl Handle {
     /// Whether a resolver has answered since this node's DNS forwarder began to serve; `None` while it does not.
     pub fn has_resolver_answered(&self) -> Option<bool> {
         self.dns_status.get().has_resolver_answered
+    }
+
+    /// The counters of the DNS forwarder, which are up to a second old.
+    pub fn dns_counters(&self) -> DnsCounters {
+        self.dns_counters.cloned()
+    }
+
+    /// The record of the hosts that have exceeded their share of the DNS forwarder.
+    pub fn dns_limit_hits(&self) -> types::LimitHits {
+        self.dns_limit_hits.clone()
     }
 
     /// Returns a receiver that wakes when the state of the DNS forwarder changes.

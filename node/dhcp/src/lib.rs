@@ -5,7 +5,7 @@
 //!                    │     ├─► client ──────┘
 //!       plan, names  │     └─► relay
 //!                    ▼
-//! DNS packets ──► forwarder ──► dnsmasq
+//! DNS packets ──► forwarder ──► traffic ──► dnsmasq
 //! ```
 //!
 //! `service` and `forwarder` are the actors. `table`, `server`, `reply`, `probe`, `client`, `relay` and `resolvers` do no
@@ -15,9 +15,11 @@
 
 mod client;
 mod datagram;
+mod dns_message;
 mod file;
 mod forwarder;
 mod handle;
+mod names;
 mod network;
 mod plan;
 mod probe;
@@ -30,12 +32,19 @@ mod status;
 mod store;
 mod table;
 mod time;
+mod traffic;
+mod zones;
 
-pub use client::Lease;
+pub use client::{
+    ClientCommand, ClientCommandError, ClientCounters, ClientNetwork, ClientPlan, ClientStatus,
+    Lease, LeaseDetails, UplinkHealth,
+};
 pub use forwarder::query_source_address;
 pub use handle::{Handle, Leases, Settings, start};
 pub use network::{DnsNetwork, DnsPort, Input, Network};
 pub use plan::Plan;
-pub use resolvers::DnsTrafficObserver;
-pub use status::{ClientStatus, Counters, Fault, GrantedLease, Status};
+pub use service::{ClearedLeases, LeaseSelector};
+pub use status::{Counters, Fault, GrantedLease, Status};
+pub use status::{PoolUsage, pool_usage};
 pub use table::{Acknowledgement, LeaseUpdate};
+pub use traffic::{DnsCounters, DnsTrafficFilter, GeneratedFrame};

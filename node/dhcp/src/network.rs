@@ -4,12 +4,12 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use runtime::watch;
+use runtime::{Clock, watch};
 use types::{DropReason, Giid, MacAddr};
 use wire::arp::HostAddresses;
 
 use crate::plan::Plan;
-use crate::resolvers::DnsTrafficObserver;
+use crate::traffic::DnsTrafficFilter;
 
 /// An event that the DHCP actor receives from the rest of the node.
 pub enum Input {
@@ -22,9 +22,11 @@ pub enum Input {
 }
 
 /// The DHCP actor's interface to the data plane and the running configuration.
-pub trait Network: Send + 'static {
+pub trait Network: crate::client::ClientNetwork + Send + 'static {
     /// Waits for the next event. Cancel safe.
     fn next_input(&mut self) -> impl Future<Output = Input> + Send;
+    /// Takes a frame for UDP port 67 if one is waiting.
+    fn try_next_request(&mut self) -> Option<(Giid, Vec<u8>)>;
     /// Compiles the running configuration with [`Plan::new`], and subscribes to DHCP frames where needed.
     fn rebuild_plan(&mut self, last_resolvers: &[IpAddr]) -> Arc<Plan>;
     /// The source MAC address on `interface`, while this node is active on it.
@@ -56,9 +58,10 @@ pub trait DnsNetwork: Clone + Send + 'static {
 
 /// The connection between the data plane and dnsmasq's namespace.
 pub trait DnsPort: Send + 'static {
-    /// Forwards DNS packets in both directions until an error occurs, and records each in `traffic`. Cancel safe.
+    /// Forwards DNS packets in both directions until an error occurs, as `traffic` decides. Cancel safe.
     fn forward(
         &mut self,
-        traffic: &mut DnsTrafficObserver,
+        traffic: &mut DnsTrafficFilter,
+        clock: Clock,
     ) -> impl Future<Output = io::Error> + Send;
 }

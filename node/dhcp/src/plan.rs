@@ -8,7 +8,9 @@ use ipnet::{IpNet, Ipv4Net};
 use types::{Giid, Name};
 use wire::dhcp::option;
 
+use crate::client::ClientPlan;
 use crate::table::PoolShare;
+use crate::zones::Zones;
 
 /// One node's DHCP and DNS settings.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -17,13 +19,16 @@ pub struct Plan {
     pub servers: BTreeMap<Giid, DhcpServer>,
     /// Relay agents.
     pub relays: BTreeMap<Giid, DhcpRelay>,
-    /// The client identifier of each DHCP client.
-    pub clients: BTreeMap<Giid, Vec<u8>>,
+    /// DHCP clients.
+    pub clients: BTreeMap<Giid, ClientPlan>,
     /// The addresses of each interface with a DNS forwarder.
     pub dns_listen_addresses: BTreeMap<Giid, Vec<IpAddr>>,
     /// Upstream resolvers.
     pub resolvers: Vec<IpAddr>,
+    pub(crate) zones: Zones,
     pub(crate) pool_share: PoolShare,
+    /// The names of static DNS records, in lower case and without a final dot. No DHCP client gets one of them.
+    pub(crate) reserved_names: BTreeSet<String>,
     /// Whether either node has a DHCP server or client, and therefore needs the lease table.
     pub(crate) uses_leases: bool,
     /// The subnets in which either node runs a DHCP server.
@@ -43,6 +48,8 @@ impl Plan {
             } else {
                 router.resolvers.clone()
             },
+            zones: Zones::new(router),
+            reserved_names: router.dns.records.keys().cloned().collect(),
             pool_share: match router.nodes.iter().find(|other| other.name != node.name) {
                 None => PoolShare::All,
                 Some(other) if node.name < other.name => PoolShare::Even,
@@ -64,12 +71,8 @@ impl Plan {
                     plan.shared_dns_interfaces.push(interface.giid);
                 }
                 if interface.dhcp == Dhcp::Client {
-                    // Both nodes must send the same identifier, even from different MAC addresses.
-                    let id = match device.virtual_mac_v4() {
-                        Some(mac) => [&[1][..], &mac.0].concat(),
-                        None => format!("\0{}-{}", router.name, interface.giid.0).into_bytes(),
-                    };
-                    plan.clients.insert(interface.giid, id);
+                    let client = ClientPlan::new(router, device, interface);
+                    plan.clients.insert(interface.giid, client);
                 }
             }
         }
@@ -121,6 +124,12 @@ impl Plan {
     pub fn interface_name(&self, interface: Giid) -> String {
         let name = self.interface_names.get(&interface);
         name.map(Name::to_string).unwrap_or_default()
+    }
+
+    /// All servers that the DNS forwarder asks: the upstream resolvers and those of domains.
+    pub fn dns_servers(&self) -> BTreeSet<IpAddr> {
+        let of_domains = self.zones.domain_servers().flat_map(|(_, it)| it);
+        self.resolvers.iter().chain(of_domains).copied().collect()
     }
 
     /// All addresses on which the DNS forwarder answers.

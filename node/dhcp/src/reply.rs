@@ -1,5 +1,7 @@
 //! Composes the server's replies (RFC 2131 §4.3.1, table 3).
 
+mod boot;
+mod size;
 #[cfg(test)]
 mod tests;
 
@@ -7,8 +9,10 @@ use std::net::Ipv4Addr;
 
 use config::valid::{DhcpOptions, DhcpServer};
 use ipnet::Ipv4Net;
-use wire::dhcp::{Message, MessageType, option};
+use wire::dhcp::{ClientFqdn, Message, MessageType, option};
 
+pub(crate) use self::size::fit_to_client;
+use crate::names::{qualified_name, requested_name};
 use crate::server::Decision;
 
 /// Builds the DHCP reply to `request` for `decision`; `None` if the decision needs no reply.
@@ -41,7 +45,7 @@ pub(crate) fn compose_reply(
         reply.set(option::REBINDING_TIME, rebinds.to_be_bytes());
     }
     if let Some(address) = address {
-        add_parameters(&mut reply, server, request, server.options_for(address));
+        add_parameters(&mut reply, server, request, address);
     }
     reply.set(option::SERVER_ID, server.address.addr().octets());
     // RFC 6842, and RFC 3046 §2.2 for switches that add the relay agent option.
@@ -53,15 +57,10 @@ pub(crate) fn compose_reply(
     Some(reply)
 }
 
-/// Adds the subnet, the server's name and the custom options. Other options are limited to the client's parameter
-/// request list, if it has sent one.
-fn add_parameters(
-    reply: &mut Message,
-    server: &DhcpServer,
-    request: &Message,
-    options: DhcpOptions,
-) {
-    let subnet = server.address;
+/// Adds the subnet, the server's name, the boot fields and the custom options for `address`. Other options are limited
+/// to the client's parameter request list, if it has sent one.
+fn add_parameters(reply: &mut Message, server: &DhcpServer, request: &Message, address: Ipv4Addr) {
+    let (subnet, options) = (server.address, server.options_for(address));
     reply.set(option::SUBNET_MASK, subnet.netmask().octets());
     reply.set(option::BROADCAST_ADDRESS, subnet.broadcast().octets());
     let mut offer = |code, value: Vec<u8>| {
@@ -76,15 +75,46 @@ fn add_parameters(
     if let Some(name) = &options.domain_name {
         offer(option::DOMAIN_NAME, name.as_str().into());
     }
+    if let Some(name) = server.host_name_for(address) {
+        offer(option::HOST_NAME, name.as_str().into());
+    }
     if let Some(mtu) = options.mtu {
         offer(option::INTERFACE_MTU, mtu.to_be_bytes().into());
     }
     offer(option::CLASSLESS_ROUTES, classless_routes(&options));
+    // A client with another resolver must keep updating its own DNS records.
+    let resolvers = options.address_lists.get(&option::DOMAIN_SERVER);
+    if resolvers.is_some_and(|it| it.contains(&subnet.addr()))
+        && let Some(value) = client_fqdn(server, request, address)
+    {
+        reply.set(option::CLIENT_FQDN, value);
+    }
+    boot::add_boot_fields(reply, request, &options);
     reply.options.extend(options.custom);
     let name = server.name.iter().flat_map(|it| it.as_str().bytes());
     for (field, byte) in reply.sname.iter_mut().zip(name) {
         *field = byte;
     }
+}
+
+/// The value of option 81 for a client that has sent one: its complete name, in its own encoding (RFC 4702 §4).
+fn client_fqdn(server: &DhcpServer, request: &Message, address: Ipv4Addr) -> Option<Vec<u8>> {
+    let flags = request.client_fqdn()?.flags;
+    let configured = server.host_name_for(address).map(ToString::to_string);
+    let label = configured.or_else(|| requested_name(request))?;
+    let name = qualified_name(server, address, &label)?;
+    let accepted = flags & (ClientFqdn::SERVER_UPDATES | ClientFqdn::CANONICAL);
+    // A server sets both of the obsolete result codes to 255.
+    let mut value = vec![accepted, u8::MAX, u8::MAX];
+    if flags & ClientFqdn::CANONICAL == 0 {
+        value.extend(name.bytes());
+    } else {
+        for label in name.split('.').chain([""]) {
+            value.push(label.len().try_into().ok()?);
+            value.extend(label.bytes());
+        }
+    }
+    Some(value)
 }
 
 /// The value of option 121 (RFC 3442). It includes the default route, because a client that uses it ignores option 3.

@@ -1,87 +1,109 @@
-//! Measures whether the upstream resolvers answer, from the forwarder's traffic and from probes.
+//! Measures whether the upstream resolvers and the domains' servers answer, from the forwarder's traffic and from probes.
 //!
 //! The monitor counts rounds of about a second instead of time, so a stall of the node is one round.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use wire::{Frame, Payload};
+use hickory_proto::op::Query;
+use hickory_proto::rr::RecordType;
 
-pub(crate) const DNS_PORT: u16 = 53;
-/// The question of a probe: the root's NS records, which every resolver has in its cache.
-pub(crate) const ROOT_QUESTION: &[u8] = b"\0\0\x02\0\x01";
-const DNS_HEADER_LEN: usize = 12;
-const NOERROR: u8 = 0;
-const NXDOMAIN: u8 = 3;
+use crate::dns_message::{Summary, question, root_question};
+use crate::plan::Plan;
 
 /// The number of one-second checks without an answer from an upstream resolver before one is probed.
 const SILENT_CHECKS_BEFORE_PROBE: u64 = 4;
 const SILENT_CHECKS_BEFORE_FAULT: u64 = 8;
 
-/// Builds a recursive DNS query for `question` with a random ID (RFC 1035 §4.1).
-pub(crate) fn build_query(question: &[u8]) -> Vec<u8> {
-    let id: [u8; 2] = rand::random();
-    [&id[..], &[1, 0, 0, 1, 0, 0, 0, 0, 0, 0], question].concat()
-}
+/// The number of server lists that the message of a fault names.
+const MAX_LISTED_FAULTS: usize = 3;
 
 /// The answers received from upstream DNS resolvers between two checks.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct ResolverAnswers {
+struct ResolverAnswers {
     resolved_by: Option<IpAddr>,
     /// A resolver that returned an error.
     refused_by: Option<IpAddr>,
     has_resolved_probe: bool,
 }
 
-/// Observes the frames between the data plane and the DNS forwarder.
+/// The answers of each server since the last check. The punt filter admits only the configured servers.
 #[derive(Debug, Default)]
-pub struct DnsTrafficObserver {
-    answers: ResolverAnswers,
-    has_replied: bool,
-}
+pub(crate) struct AnswerLog(BTreeMap<IpAddr, ResolverAnswers>);
 
-impl DnsTrafficObserver {
-    /// Inspects a frame sent to the forwarder, and records it if it is an upstream resolver's answer.
-    pub fn observe_inbound(&mut self, frame: &[u8]) {
-        match parse_response(frame) {
-            Some((resolver, NOERROR | NXDOMAIN, question)) => {
-                self.answers.resolved_by = Some(resolver);
-                self.answers.has_resolved_probe |= question.starts_with(ROOT_QUESTION);
-            }
-            Some((resolver, ..)) => self.answers.refused_by = Some(resolver),
-            None => {}
+impl AnswerLog {
+    pub(crate) fn record(&mut self, server: IpAddr, answer: &Summary) {
+        let answers = self.0.entry(server).or_default();
+        if answer.is_failure() {
+            answers.refused_by = Some(server);
+        } else {
+            answers.resolved_by = Some(server);
+            answers.has_resolved_probe |= answer.question == Some(root_question());
         }
     }
 
-    /// Inspects a frame sent by the forwarder, and records whether it is a reply to a client.
-    pub fn observe_outbound(&mut self, frame: &[u8]) {
-        self.has_replied |= parse_response(frame).is_some();
-    }
-
-    pub(crate) fn take_answers(&mut self) -> ResolverAnswers {
-        std::mem::take(&mut self.answers)
-    }
-
-    /// Whether the forwarder has answered a client since the last call.
-    pub(crate) fn take_has_answered_client(&mut self) -> bool {
-        std::mem::take(&mut self.has_replied)
+    fn of(&self, servers: &[IpAddr]) -> ResolverAnswers {
+        let each = servers.iter().filter_map(|it| self.0.get(it));
+        each.fold(ResolverAnswers::default(), |all, it| ResolverAnswers {
+            resolved_by: all.resolved_by.or(it.resolved_by),
+            refused_by: all.refused_by.or(it.refused_by),
+            has_resolved_probe: all.has_resolved_probe || it.has_resolved_probe,
+        })
     }
 }
 
-/// Parses a DNS response over UDP into its source address, its response code and the bytes after its header.
-fn parse_response(frame: &[u8]) -> Option<(IpAddr, u8, &[u8])> {
-    let Ok(Frame::Ip(ip)) = wire::packet::parse(frame) else {
-        return None;
-    };
-    // A packet to port 53 is from a client, whatever it contains.
-    let is_from_server = matches!(ip.payload, Payload::Udp { src_port: DNS_PORT, dst_port, .. } if dst_port != DNS_PORT);
-    let message = frame.get(ip.layout.l4 + wire::udp::HEADER_LEN..ip.layout.end)?;
-    let ([_, _, flags, code, ..], rest) = message.split_first_chunk::<DNS_HEADER_LEN>()?;
-    (is_from_server && flags & 0x80 != 0).then_some((ip.src, code & 0x0f, rest))
+/// The monitors of the upstream resolvers and of the domains' servers.
+#[derive(Debug, Default)]
+pub(crate) struct ServerMonitors {
+    upstream: ResolverMonitor,
+    /// One monitor for each list of servers, by the first domain that has this list.
+    domains: BTreeMap<String, ResolverMonitor>,
+}
+
+impl ServerMonitors {
+    /// Processes the `answers` since the last check, and returns the servers to probe, each with its question.
+    pub(crate) fn finish_check(
+        &mut self,
+        plan: &Plan,
+        can_reach: bool,
+        answers: &AnswerLog,
+    ) -> Vec<(IpAddr, Query)> {
+        let mut probes = Vec::new();
+        let mut advance = |monitor: &mut ResolverMonitor, servers: &[IpAddr], probe: Query| {
+            let due = monitor.finish_check(servers, can_reach, answers.of(servers));
+            probes.extend(due.into_iter().map(|it| (it, probe.clone())));
+        };
+        advance(&mut self.upstream, &plan.resolvers, root_question());
+        let (mut before, mut seen) = (std::mem::take(&mut self.domains), BTreeSet::new());
+        for (domain, servers) in plan.zones.domain_servers() {
+            if seen.insert(servers) {
+                let mut monitor = before.remove(domain).unwrap_or_default();
+                advance(&mut monitor, servers, question(domain, RecordType::SOA));
+                self.domains.insert(domain.to_owned(), monitor);
+            }
+        }
+        probes
+    }
+
+    /// Whether a server of each list has answered since this node became able to reach them.
+    pub(crate) fn has_answer(&self) -> bool {
+        self.upstream.has_answer() && self.domains.values().all(ResolverMonitor::has_answer)
+    }
+
+    /// Why the DNS forwarder cannot resolve all names; `None` if it can.
+    pub(crate) fn fault(&self) -> Option<String> {
+        let domains = self.domains.iter();
+        let of_domains =
+            domains.filter_map(|(name, it)| Some(format!("{} (for {name})", it.fault()?)));
+        let upstream = self.upstream.fault().into_iter();
+        let faults: Vec<_> = upstream.chain(of_domains).take(MAX_LISTED_FAULTS).collect();
+        (!faults.is_empty()).then(|| faults.join("; "))
+    }
 }
 
 /// Tracks whether the upstream DNS resolvers answer, and decides when to probe them.
 #[derive(Debug, Default)]
-pub(crate) struct ResolverMonitor {
+struct ResolverMonitor {
     resolvers: Vec<IpAddr>,
     unanswered_rounds: u64,
     /// The resolver that answered last. The first probe goes only to this resolver.
@@ -94,7 +116,7 @@ pub(crate) struct ResolverMonitor {
 impl ResolverMonitor {
     /// Processes the `answers` since the last check, and returns the resolvers to probe. `can_reach` is false
     /// on a standby, which probes none.
-    pub(crate) fn finish_check(
+    fn finish_check(
         &mut self,
         resolvers: &[IpAddr],
         can_reach: bool,
@@ -126,12 +148,12 @@ impl ResolverMonitor {
     }
 
     /// Whether an upstream resolver has answered since this node became able to reach the resolvers.
-    pub(crate) const fn has_answer(&self) -> bool {
+    const fn has_answer(&self) -> bool {
         self.last_responder.is_some()
     }
 
     /// Why the DNS forwarder cannot resolve names; `None` if it can.
-    pub(crate) fn fault(&self) -> Option<String> {
+    fn fault(&self) -> Option<String> {
         if self.resolvers.is_empty() {
             // The delay covers the start of the node, which applies the stored lease.
             return (self.unanswered_rounds >= SILENT_CHECKS_BEFORE_PROBE).then(|| {
@@ -147,40 +169,36 @@ impl ResolverMonitor {
 
 #[cfg(test)]
 mod tests {
-    use std::net::{Ipv4Addr, SocketAddrV4};
+    use std::net::Ipv4Addr;
 
-    use rand::{RngExt as _, SeedableRng as _};
-    use types::MacAddr;
+    use hickory_proto::op::{MessageType, ResponseCode};
 
     use super::*;
+    use crate::dns_message::build_query;
+    use crate::zones::tests::plan_with;
 
     const LIVE_RESOLVER: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 53);
     const RESOLVERS: [IpAddr; 2] = [
         IpAddr::V4(Ipv4Addr::new(203, 0, 113, 54)),
         IpAddr::V4(LIVE_RESOLVER),
     ];
-    const RCODE_REFUSED: u8 = 5;
 
-    fn resolver_frame(message: &[u8]) -> Vec<u8> {
-        let end = |port| (MacAddr([2; 6]), SocketAddrV4::new(LIVE_RESOLVER, port));
-        let mut frame = Vec::new();
-        wire::build::udp_v4(&mut frame, end(DNS_PORT), end(4_000), message).unwrap();
-        frame
+    fn response(question: Query, code: ResponseCode) -> Summary {
+        let query = Summary::of_request(&build_query(question)).unwrap();
+        Summary::read(&query.empty_response(code).unwrap(), MessageType::Response).unwrap()
     }
 
     /// Runs `rounds` checks of the monitor, in which one resolver answers probes with the response code `code`. Returns
     /// the number of probes.
     fn run_rounds(
-        (monitor, traffic): &mut (ResolverMonitor, DnsTrafficObserver),
+        (monitor, log): &mut (ResolverMonitor, AnswerLog),
         rounds: u64,
-        code: Option<u8>,
+        code: Option<ResponseCode>,
     ) -> usize {
         let round = |_| {
-            let probed = monitor.finish_check(&RESOLVERS, true, traffic.take_answers());
+            let probed = monitor.finish_check(&RESOLVERS, true, std::mem::take(log).of(&RESOLVERS));
             if let Some(code) = code.filter(|_| probed.contains(&LIVE_RESOLVER.into())) {
-                let mut message = build_query(ROOT_QUESTION);
-                message[2..4].copy_from_slice(&[0x81, code]);
-                traffic.observe_inbound(&resolver_frame(&message));
+                log.record(LIVE_RESOLVER.into(), &response(root_question(), code));
             }
             probed.len()
         };
@@ -189,13 +207,13 @@ mod tests {
 
     #[test]
     fn resolver_that_stops_answering_or_starts_refusing_probes_raises_a_fault() {
-        let mut it = (ResolverMonitor::default(), DnsTrafficObserver::default());
-        assert_eq!(run_rounds(&mut it, 100, Some(RCODE_REFUSED)), 21);
+        let mut it = (ResolverMonitor::default(), AnswerLog::default());
+        assert_eq!(run_rounds(&mut it, 100, Some(ResponseCode::Refused)), 21);
         assert!(it.0.fault().is_none());
-        for failure in [None, Some(RCODE_REFUSED)] {
+        for failure in [None, Some(ResponseCode::Refused)] {
             run_rounds(&mut it, SILENT_CHECKS_BEFORE_FAULT + 1, failure);
             assert!(it.0.fault().is_some());
-            run_rounds(&mut it, 3, Some(NOERROR));
+            run_rounds(&mut it, 3, Some(ResponseCode::NoError));
             assert!(it.0.fault().is_none());
         }
     }
@@ -214,15 +232,20 @@ mod tests {
     }
 
     #[test]
-    fn dns_response_needs_a_complete_header_with_the_qr_bit() {
-        let mut rng = rand::rngs::StdRng::seed_from_u64(1);
-        for length in (0..30).cycle().take(3_000) {
-            let message: Vec<u8> = (0..length).map(|_| rng.random()).collect();
-            let expected = length >= DNS_HEADER_LEN && message[2] >= 0x80;
-            assert_eq!(
-                parse_response(&resolver_frame(&message)).is_some(),
-                expected
-            );
+    fn answers_of_one_list_of_servers_do_not_hide_the_failure_of_another() {
+        let plan = plan_with("server 203.0.113.53; domain corp.example server 192.0.2.53");
+        for (live, fault) in [
+            ([203, 0, 113, 53], "192.0.2.53 (for corp.example)"),
+            ([192, 0, 2, 53], "203.0.113.53"),
+        ] {
+            let (mut monitors, mut log) = (ServerMonitors::default(), AnswerLog::default());
+            let answer = response(root_question(), ResponseCode::NoError);
+            log.record(live.into(), &answer);
+            for _ in 0..SILENT_CHECKS_BEFORE_FAULT {
+                let probes = monitors.finish_check(&plan, true, &log);
+                assert!(probes.len() == 1 && probes[0].0 != IpAddr::from(live));
+            }
+            assert!(monitors.fault().unwrap().ends_with(fault) && !monitors.has_answer());
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Decides which address a client gets (RFC 2131 §4.3).
 
+mod senders;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -10,6 +11,8 @@ use config::valid::{DhcpHost, DhcpServer};
 use types::MacAddr;
 use wire::dhcp::{Message, MessageType, option};
 
+pub(crate) use self::senders::Senders;
+use crate::names::requested_name;
 use crate::probe::{ArpProbes, ProbeResponder};
 use crate::table::{Availability, Binding, Host, LeaseTable};
 use crate::time::Now;
@@ -48,8 +51,8 @@ pub(crate) struct ClientRequest<'a> {
 }
 
 impl<'a> ClientRequest<'a> {
-    /// Identifies the client of `message` and its static address. Returns `None` for a relayed message, one for another
-    /// server, or an overlong client identifier.
+    /// Identifies the client of `message` and its static address. Returns `None` for a relayed message, or one for
+    /// another server.
     pub(crate) fn new(
         server: &'a DhcpServer,
         message: &'a Message,
@@ -58,15 +61,14 @@ impl<'a> ClientRequest<'a> {
         now: Now,
     ) -> Option<Self> {
         let id = message.get(option::CLIENT_ID).filter(|id| !id.is_empty());
-        let name = message.get(option::HOST_NAME).and_then(host_name_label);
         let mut host = Host {
             id: id.map_or_else(|| [&[1][..], &message.chaddr.0].concat(), Vec::from),
             mac: message.chaddr,
-            name: name.unwrap_or_default(),
+            name: requested_name(message).unwrap_or_default(),
         };
         let server_id = message.option_address(option::SERVER_ID);
         let is_for_another = server_id.is_some_and(|id| id != server.address.addr());
-        if is_for_another || !message.giaddr.is_unspecified() || host.id.len() > u8::MAX.into() {
+        if is_for_another || !message.giaddr.is_unspecified() {
             return None;
         }
         let mut static_address = None;
@@ -91,6 +93,35 @@ impl<'a> ClientRequest<'a> {
             probes,
             now,
         })
+    }
+
+    pub(crate) fn client_id(&self) -> &[u8] {
+        &self.host.id
+    }
+
+    /// Whether the client asks for a dynamic address that it does not hold yet.
+    pub(crate) fn needs_new_address(&self, table: &LeaseTable) -> bool {
+        let is_held = |it: &Binding| {
+            it.host.id == self.host.id && !it.is_declined && it.is_live(self.now.monotonic_ms)
+        };
+        let address = self.requested_address();
+        self.static_address.is_none()
+            && match self.message.kind() {
+                Some(MessageType::DISCOVER) => !table
+                    .in_subnet(self.server.address)
+                    .any(|(_, it)| is_held(it)),
+                Some(MessageType::REQUEST) => {
+                    self.server.is_dynamic(address) && !table.get(address).is_some_and(is_held)
+                }
+                Some(_) | None => false,
+            }
+    }
+
+    /// The address whose lease the client ends by a DHCPRELEASE or DHCPDECLINE.
+    pub(crate) fn returned_address(&self) -> Option<Ipv4Addr> {
+        let kind = self.message.kind();
+        matches!(kind, Some(MessageType::RELEASE | MessageType::DECLINE))
+            .then(|| self.requested_address())
     }
 
     /// The address and client that the peer must assign before [`ClientRequest::decide`] can grant this request; `None`
@@ -168,8 +199,28 @@ impl<'a> ClientRequest<'a> {
             Availability::Assigned | Availability::Free | Availability::Unknown => {
                 let lease_ms = u64::from(self.server.lease_seconds) * 1_000;
                 table.grant(address, &self.host, self.now, lease_ms);
+                self.release_other_addresses(table, address);
                 Decision::Ack(address)
             }
+        }
+    }
+
+    /// Ends the client's leases in this subnet except that of `kept`, because it has one binding (RFC 2131 §2.1).
+    fn release_other_addresses(&self, table: &mut LeaseTable, kept: Ipv4Addr) {
+        let assignment = self.server.assignments.get(&kept);
+        let is_client = |host: &Host| {
+            host.id == self.host.id || assignment.is_some_and(|it| matches_host(&it.host, host))
+        };
+        let others = table
+            .in_subnet(self.server.address)
+            .filter(|(address, it)| {
+                is_client(&it.host)
+                    && *address != kept
+                    && !it.is_declined
+                    && it.is_live(self.now.monotonic_ms)
+            });
+        for address in others.map(|(address, _)| address).collect::<Vec<_>>() {
+            table.release(address);
         }
     }
 
@@ -264,11 +315,18 @@ pub(crate) fn has_free_address(
     probes: &ArpProbes,
     now_ms: u64,
 ) -> bool {
-    let mut all = server.pools.iter().flat_map(|pool| pool.range.clone());
-    all.any(|it| {
-        server.is_dynamic(it)
-            && !probes.had_conflict(it, MacAddr::ZERO)
-            && can_offer(table, table.availability(it, &[], now_ms), now_ms)
+    free_addresses(server, table, now_ms).any(|it| !probes.had_conflict(it, MacAddr::ZERO))
+}
+
+/// The dynamic addresses of `server` that the lease table allows this node to offer to a new client.
+fn free_addresses(
+    server: &DhcpServer,
+    table: &LeaseTable,
+    now_ms: u64,
+) -> impl Iterator<Item = Ipv4Addr> {
+    let all = server.pools.iter().flat_map(|pool| pool.range.clone());
+    all.filter(move |it| {
+        server.is_dynamic(*it) && can_offer(table, table.availability(*it, &[], now_ms), now_ms)
     })
 }
 
@@ -280,19 +338,10 @@ fn can_offer(table: &LeaseTable, availability: Availability, now_ms: u64) -> boo
     }
 }
 
-fn matches_host(configured: &DhcpHost, host: &Host) -> bool {
+pub(crate) fn matches_host(configured: &DhcpHost, host: &Host) -> bool {
     match configured {
         DhcpHost::Mac(mac) => *mac == host.mac,
         // Some clients put type 0 before a textual identifier.
         DhcpHost::Identifier(id) => *id == host.id || host.id.strip_prefix(&[0]) == Some(id),
     }
-}
-
-/// The first DNS label of a client's host name, in lower case, if it is safe to print and to publish in DNS.
-fn host_name_label(name: &[u8]) -> Option<String> {
-    let label = name.split(|byte| matches!(byte, b'.' | 0)).next()?;
-    let is_allowed = |it: &u8| it.is_ascii_alphanumeric() || *it == b'-';
-    let is_valid =
-        label.len() < 64 && label.first()?.is_ascii_alphanumeric() && label.iter().all(is_allowed);
-    is_valid.then(|| String::from_utf8_lossy(label).to_ascii_lowercase())
 }

@@ -2,8 +2,12 @@
 //!
 //! It never waits for the disk or the peer. A reply that needs either is parked in the [`LeaseStore`].
 
+mod backlog;
+mod clear;
 mod clients;
 mod context;
+#[cfg(test)]
+mod server_tests;
 mod servers;
 #[cfg(test)]
 mod tests;
@@ -17,9 +21,11 @@ use tokio::sync::oneshot;
 use types::{DropReason, Giid, Instant, MacAddr};
 use wire::dhcp::{CLIENT_PORT, SERVER_PORT};
 
+pub use self::clear::{ClearedLeases, LeaseSelector};
 use self::clients::Clients;
 use self::context::Context;
 use self::servers::{HeldAck, ReceivedRequest, Servers};
+use crate::client::{ClientCommand, ClientCommandError, ClientStatus};
 use crate::datagram::IncomingMessage;
 use crate::handle::Leases;
 use crate::network::{Input, Network};
@@ -28,7 +34,7 @@ use crate::status::{self, GrantedLease, Status};
 use crate::store::{DiskResult, LeaseStore};
 use crate::table::{Acknowledgement, LeaseUpdate};
 use crate::time::Now;
-use crate::{forwarder, relay};
+use crate::{names, relay};
 
 /// How often a node with a DHCP server or client checks the lease timers, the link states and the wall clock.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,6 +42,8 @@ const TICK_INTERVAL: Duration = Duration::from_secs(1);
 const TIMER_SAVE_INTERVAL_MS: u64 = 600_000;
 /// The maximum number of replies that wait for a disk write or the peer. Further requests are dropped as `queue-full`.
 const MAX_DEFERRED_REPLIES: usize = 2_048;
+/// How many frames are sorted into the queues of their interfaces for each request that is served.
+const MAX_FRAMES_PER_TURN: usize = 256;
 
 /// A request from a [`Handle`](crate::Handle) to the DHCP actor, with the channel for the reply.
 pub(crate) enum Call {
@@ -43,12 +51,19 @@ pub(crate) enum Call {
     FinishExchange(Option<Acknowledgement>, oneshot::Sender<bool>),
     MergeUpdate(LeaseUpdate, oneshot::Sender<Acknowledgement>),
     ListGranted(oneshot::Sender<Vec<GrantedLease>>),
+    CommandClient(
+        (Giid, ClientCommand),
+        oneshot::Sender<Result<ClientStatus, ClientCommandError>>,
+    ),
+    ClearLeases(LeaseSelector, Option<Giid>, oneshot::Sender<ClearedLeases>),
 }
 
 pub(crate) enum ServiceMessage {
     Input(Input),
     Call(Call),
     Disk(DiskResult),
+    /// More requests wait for the servers.
+    Backlog,
 }
 
 /// A DHCP request or reply that is deferred until a disk write or an exchange with the peer completes.
@@ -56,6 +71,8 @@ pub(crate) enum DeferredMessage {
     /// A client's request for an address that the peer node owns, and must assign first.
     Claim(Box<ReceivedRequest>),
     Ack(Box<HeldAck>),
+    /// The number of leases that an operator has cleared.
+    Cleared(u64, oneshot::Sender<ClearedLeases>),
     Update(LeaseUpdate, oneshot::Sender<LeaseUpdate>),
     PeerAck(Acknowledgement, oneshot::Sender<Acknowledgement>),
 }
@@ -68,6 +85,7 @@ pub(crate) struct Outputs {
     pub(crate) leases: watch::Sender<Leases>,
     pub(crate) last_resolvers: watch::Sender<Vec<IpAddr>>,
     pub(crate) hosts_file: watch::Sender<String>,
+    pub(crate) limit_hits: types::LimitHits,
 }
 
 pub(crate) struct DhcpActor<N> {
@@ -85,18 +103,23 @@ impl<N: Network> Actor for DhcpActor<N> {
     type Message = ServiceMessage;
 
     async fn receive(&mut self) -> Option<ServiceMessage> {
-        // Cancel safe: all three branches are.
+        // Cancel safe: all branches are.
         tokio::select! {
             input = self.context.network.next_input() => Some(ServiceMessage::Input(input)),
             Some(call) = self.calls.next() => Some(ServiceMessage::Call(call)),
             Some(result) = self.context.store.disk_result() => Some(ServiceMessage::Disk(result)),
+            () = tokio::task::yield_now(), if self.servers.has_backlog() => Some(ServiceMessage::Backlog),
         }
     }
 
     fn deadline(&self) -> Option<Instant> {
         let has_timers = self.context.plan.uses_leases || self.context.store.write_error.is_some();
         let tick_at = has_timers.then_some(self.tick_at);
-        tick_at.into_iter().chain(self.servers.deadline()).min()
+        tick_at
+            .into_iter()
+            .chain(self.clients.deadline())
+            .chain(self.servers.deadline())
+            .min()
     }
 
     async fn handle(&mut self, event: Event<ServiceMessage>, now: Instant) {
@@ -110,12 +133,16 @@ impl<N: Network> Actor for DhcpActor<N> {
                 self.servers.poll_probes(&mut self.context);
                 if now >= self.tick_at {
                     self.tick();
+                } else if self.clients.deadline().is_some_and(|at| now >= at) {
+                    self.poll_clients();
                 }
             }
             Event::Message(ServiceMessage::Input(Input::InterfacesChanged)) => self.poll_clients(),
             Event::Message(ServiceMessage::Input(Input::Frame(interface, frame))) => {
                 self.dispatch_frame(interface, &frame);
+                self.serve_backlog();
             }
+            Event::Message(ServiceMessage::Backlog) => self.serve_backlog(),
             Event::Message(ServiceMessage::Call(call)) => self.handle_call(call),
             Event::Message(ServiceMessage::Disk(result)) => disk_result = Some(result),
         }
@@ -147,6 +174,7 @@ impl<N: Network> DhcpActor<N> {
                 clock,
                 store,
                 status: Status::default(),
+                limit_hits: outputs.limit_hits.clone(),
             },
             servers: Servers::default(),
             clients: Clients::default(),
@@ -184,11 +212,23 @@ impl<N: Network> DhcpActor<N> {
             self.timers_saved_at = now;
         }
         store.save(None);
+        let leases = status::granted_leases(plan, &store.table, now);
         if !plan.dns_listen_addresses.is_empty() {
-            let hosts =
-                forwarder::hosts_file(plan, status::granted_leases(plan, &store.table, now));
+            let hosts = names::hosts_file(plan, &leases);
             self.outputs.hosts_file.send_if_changed(hosts);
         }
+        self.context.status.pools = status::pool_usage(plan, &leases);
+    }
+
+    /// Serves one request. First empties the queue that all interfaces share, so that none can fill it.
+    fn serve_backlog(&mut self) {
+        for _ in 0..MAX_FRAMES_PER_TURN {
+            let Some((interface, frame)) = self.context.network.try_next_request() else {
+                break;
+            };
+            self.dispatch_frame(interface, &frame);
+        }
+        self.servers.serve_next(&mut self.context);
     }
 
     fn poll_clients(&mut self) {
@@ -205,6 +245,7 @@ impl<N: Network> DhcpActor<N> {
     fn dispatch_frame(&mut self, interface: Giid, frame: &[u8]) {
         let context = &mut self.context;
         let Some(incoming) = IncomingMessage::parse(frame) else {
+            context.counters(interface).malformed += 1;
             return context.network.count_drop(DropReason::Malformed);
         };
         context.counters(interface).received += 1;
@@ -214,12 +255,9 @@ impl<N: Network> DhcpActor<N> {
                 self.clients.receive(context, &leases, interface, &incoming);
                 self.poll_clients();
             }
+            (SERVER_PORT, false) if !self.servers.admit(context, interface, incoming.src_mac) => {}
             (SERVER_PORT, false) if context.plan.servers.contains_key(&interface) => {
-                if context.store.waiter_count() < MAX_DEFERRED_REPLIES {
-                    self.servers.receive(context, interface, incoming.message);
-                } else {
-                    context.network.count_drop(DropReason::QueueFull);
-                }
+                self.servers.enqueue(context, interface, incoming);
             }
             (SERVER_PORT, _) if relay_message(context, interface, &incoming) => {}
             _ => context.counters(interface).ignored += 1,
@@ -241,12 +279,29 @@ impl<N: Network> DhcpActor<N> {
                 self.resume_after_peer_exchange(released);
             }
             Call::MergeUpdate(update, reply) => {
-                if store.waiter_count() < 2 * MAX_DEFERRED_REPLIES
+                if store.waiters().count() < 2 * MAX_DEFERRED_REPLIES
                     && let Some(answer) = store.table.receive_update(&update, now)
                 {
                     store.save(Some(DeferredMessage::PeerAck(answer, reply)));
                     self.poll_clients();
                 }
+            }
+            Call::ClearLeases(selector, interface, reply) => {
+                let (senders, selection) = (&self.servers.senders, (selector, interface));
+                let count = clear::clear_leases(
+                    plan,
+                    &mut store.table,
+                    senders,
+                    selection,
+                    now.monotonic_ms,
+                );
+                store.replicate_to_peer(Some(DeferredMessage::Cleared(count, reply)));
+            }
+            Call::CommandClient((interface, command), reply) => {
+                let executed = self.clients.execute(&mut self.context, interface, command);
+                self.poll_clients();
+                let status = self.context.status.clients.get(&interface).cloned();
+                drop(reply.send(executed.and(status.ok_or(ClientCommandError::Stopped))));
             }
             Call::ListGranted(reply) => {
                 drop(reply.send(status::granted_leases(plan, &store.table, now)));
@@ -272,6 +327,17 @@ impl<N: Network> DhcpActor<N> {
                     .process_request(&mut self.context, *request, false);
             }
             DeferredMessage::Ack(ack) => ack.send(&mut self.context),
+            DeferredMessage::Cleared(count, reply) => {
+                let store = &self.context.store;
+                let is_replicated = store
+                    .replication
+                    .get()
+                    .then_some(store.table.is_synchronized);
+                let _may_be_gone = reply.send(ClearedLeases {
+                    count,
+                    is_replicated,
+                });
+            }
             DeferredMessage::Update(update, reply) => drop(reply.send(update)),
             DeferredMessage::PeerAck(answer, reply) => drop(reply.send(answer)),
         }

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use types::{Giid, MacAddr};
+use types::{Giid, MacAddr, Name};
 
-use crate::client::Lease;
+use crate::client::ClientStatus;
 use crate::plan::Plan;
+use crate::server::matches_host;
 use crate::table::LeaseTable;
 use crate::time::Now;
 
@@ -17,6 +18,8 @@ pub struct Status {
     pub is_synchronized: Option<bool>,
     /// The DHCP message counters of each interface since the node started.
     pub counters: BTreeMap<Giid, Counters>,
+    /// The use of each DHCP server's addresses, updated once a second.
+    pub pools: BTreeMap<Giid, PoolUsage>,
     /// The state of the DHCP client on each interface.
     pub clients: BTreeMap<Giid, ClientStatus>,
     pub(crate) write_error: Option<String>,
@@ -42,16 +45,35 @@ pub struct Counters {
     pub sent: u64,
     /// Messages received, but neither answered nor acted on.
     pub ignored: u64,
+    /// The ignored messages whose host or interface was at a limit.
+    pub refused: u64,
+    /// Packets that were not valid DHCP messages.
+    pub malformed: u64,
+    /// DHCPOFFER messages sent.
+    pub offers: u64,
+    /// DHCPACK messages sent.
+    pub acks: u64,
+    /// DHCPNAK messages sent.
+    pub naks: u64,
+    /// DHCPDECLINE messages that withheld an address.
+    pub declines: u64,
+    /// DHCPRELEASE messages that ended a lease.
+    pub releases: u64,
+    /// ARP probes that found an address in use by another host.
+    pub conflicts: u64,
+    /// Replies that omitted options to fit their client's maximum message size.
+    pub shortened: u64,
 }
 
-/// The state of a DHCP client.
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub struct ClientStatus {
-    /// The client's state as named in RFC 2131; `None` on the standby or while the link is down.
-    pub state: Option<&'static str>,
-    /// The current lease, with its timers in Unix time. The standby's copy may have expired.
-    pub lease: Option<Lease>,
-    pub(crate) refusal: Option<String>,
+/// The use of one DHCP server's addresses.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct PoolUsage {
+    /// The number of dynamic addresses.
+    pub size: u64,
+    /// The dynamic addresses that are leased or declined.
+    pub used: u64,
+    /// All unexpired leases, including those of static assignments.
+    pub leases: u64,
 }
 
 /// A lease that the server has granted.
@@ -65,8 +87,10 @@ pub struct GrantedLease {
     pub mac: MacAddr,
     /// The client's identifier.
     pub client_id: Vec<u8>,
-    /// The client's host name; empty if it sent none.
+    /// The host name of the client's static assignment, or else the one that it sent; empty without either.
     pub host_name: String,
+    /// Whether the address is the client's static assignment.
+    pub is_assigned: bool,
     /// Whether the client found the address in use.
     pub is_declined: bool,
     /// The end of the lease, in Unix milliseconds.
@@ -113,11 +137,9 @@ pub(crate) fn faults(plan: &Plan, dhcp: &Status, dns: &DnsStatus) -> Vec<Fault> 
         add("dhcp-pool-exhausted", &name, message);
     }
     for (interface, client) in &dhcp.clients {
-        if client.state.is_some() && client.lease.is_none() {
-            let (name, refusal) = (plan.interface_name(*interface), client.refusal.as_deref());
-            let reason = refusal.unwrap_or("no server has granted one");
-            let message = format!("{name} has no DHCP lease: {reason}");
-            add("dhcp-no-lease", &name, message);
+        let name = plan.interface_name(*interface);
+        if let Some((kind, message)) = client.fault(&name) {
+            add(kind, &name, message);
         }
     }
     faults
@@ -129,15 +151,39 @@ pub(crate) fn granted_leases(plan: &Plan, table: &LeaseTable, now: Now) -> Vec<G
     for (interface, server) in &plan.servers {
         let bindings = table.in_subnet(server.address);
         let current = bindings.filter(|(_, it)| it.ends_ms() > now.monotonic_ms);
-        leases.extend(current.map(|(address, it)| GrantedLease {
-            interface: *interface,
-            address,
-            mac: it.host.mac,
-            client_id: it.host.id.clone(),
-            host_name: it.host.name.clone(),
-            is_declined: it.is_declined,
-            expires_ms: it.ends_unix_ms(now),
-        }));
+        for (address, binding) in current {
+            let assignment = server.assignments.get(&address);
+            let assignment = assignment.filter(|it| matches_host(&it.host, &binding.host));
+            let configured = assignment.and_then(|it| it.host_name.as_ref());
+            leases.push(GrantedLease {
+                interface: *interface,
+                address,
+                mac: binding.host.mac,
+                client_id: binding.host.id.clone(),
+                host_name: configured
+                    .map_or(binding.host.name.as_str(), Name::as_str)
+                    .to_owned(),
+                is_assigned: assignment.is_some(),
+                is_declined: binding.is_declined,
+                expires_ms: binding.ends_unix_ms(now),
+            });
+        }
     }
     leases
+}
+
+/// Counts `leases` for each DHCP server in `plan`.
+pub fn pool_usage(plan: &Plan, leases: &[GrantedLease]) -> BTreeMap<Giid, PoolUsage> {
+    let mut pools = BTreeMap::<Giid, PoolUsage>::new();
+    for (interface, server) in &plan.servers {
+        pools.entry(*interface).or_default().size = server.pool_size();
+    }
+    for lease in leases {
+        let server = plan.servers.get(&lease.interface);
+        if let Some((server, pool)) = server.zip(pools.get_mut(&lease.interface)) {
+            pool.leases += 1;
+            pool.used += u64::from(server.is_dynamic(lease.address));
+        }
+    }
+    pools
 }

@@ -59,8 +59,8 @@ impl<T> Waiters<T> {
         self.current.append(&mut self.next);
     }
 
-    fn len(&self) -> usize {
-        self.current.len() + self.next.len()
+    fn iter(&self) -> impl Iterator<Item = &T> {
+        self.current.iter().chain(&self.next)
     }
 }
 
@@ -114,8 +114,9 @@ impl<T> LeaseStore<T> {
         self.stop_waiting_for_peer()
     }
 
-    pub(crate) fn waiter_count(&self) -> usize {
-        self.disk_waiters.len() + self.peer_waiters.len()
+    /// All items that wait for the disk or the peer.
+    pub(crate) fn waiters(&self) -> impl Iterator<Item = &T> {
+        self.disk_waiters.iter().chain(self.peer_waiters.iter())
     }
 
     /// Requests a write of all changes made so far. [`LeaseStore::poll_disk`] returns `waiter` after it, even if it fails.
@@ -355,6 +356,21 @@ mod tests {
         std::fs::remove_file(path).unwrap();
         save_and_wait(&mut store).await;
         assert_eq!(leases_on_disk(&store), 1);
+    }
+
+    #[tokio::test]
+    async fn damaged_lease_file_is_kept_beside_its_replacement() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("dhcp.leases");
+        std::fs::write(&path, "unknown").unwrap();
+        let mut store = open_store(path.clone(), PoolShare::All);
+        grant_lease(&mut store, 100);
+        save_and_wait(&mut store).await;
+        assert_eq!(leases_on_disk(&store), 1);
+        assert_eq!(
+            std::fs::read(path.with_extension("damaged")).unwrap(),
+            b"unknown"
+        );
     }
 
     #[tokio::test]

@@ -195,10 +195,7 @@ impl LeaseTable {
                 first
             };
             grant.extend(now, lease_ms, step);
-            if share.owns(address) && !host.name.is_empty() && binding.host != *host {
-                binding.generation += 1;
-                binding.host = host.clone();
-            }
+            binding.update_host(host);
         });
     }
 

@@ -2,6 +2,8 @@
 
 pub(crate) mod alarms;
 pub(crate) mod candidates;
+mod clear_leases;
+mod dhcp_client;
 pub(crate) mod drill;
 pub(crate) mod force_quorum;
 pub(crate) mod maintenance;

@@ -255,7 +255,7 @@ impl Reconciler {
         }
         self.roles
             .notify_of_pending_interfaces(&next.valid, &self.site);
-        match self.data_plane.config().apply(plan).await {
+        match Box::pin(self.data_plane.config().apply(plan)).await {
             Ok(()) => {}
             Err(error @ ReconfigureError::Workers { .. }) => {
                 let error = format!("{:#}", anyhow::Error::from(error));

@@ -3,15 +3,22 @@
 use std::io;
 use std::sync::Arc;
 
-use ::dhcp::{DnsNetwork, DnsPort, DnsTrafficObserver, Plan, query_source_address};
-use forwarding::{PuntHandle, PuntService, PuntSocket, PuntVerdict, Subscription, flow_of};
-use runtime::watch;
-use types::{DropReason, Endpoint, Giid, MacAddr};
+use ::dhcp::{DnsNetwork, DnsPort, DnsTrafficFilter, GeneratedFrame, Plan, query_source_address};
+use forwarding::io::port::{BATCH_SIZE, Offload};
+use forwarding::{
+    Outbound, PuntHandle, PuntService, PuntSocket, PuntVerdict, PuntedFrame, Subscription, flow_of,
+};
+use runtime::{Clock, watch};
+use types::{DropReason, Endpoint, Giid, Instant, MacAddr};
 use wire::{Frame, Payload, rewrite};
 
 const DNS_PORT: u16 = 53;
 /// The punt verdict for answers from upstream DNS servers. They have their own rate limit, which queries cannot use up.
 const ACCEPT_DNS_ANSWER: PuntVerdict = PuntVerdict::AcceptClass(1);
+const DNS_OUTBOUND: Outbound = Outbound {
+    service: PuntService::Dns,
+    uplink: None,
+};
 
 #[derive(Clone)]
 pub(super) struct DnsDataPlane(pub(super) PuntHandle);
@@ -42,34 +49,72 @@ impl DnsNetwork for DnsDataPlane {
 }
 
 impl DnsPort for PuntDnsPort {
-    async fn forward(&mut self, traffic: &mut DnsTrafficObserver) -> io::Error {
+    async fn forward(&mut self, traffic: &mut DnsTrafficFilter, clock: Clock) -> io::Error {
         loop {
+            self.send_generated(traffic);
+            let paused_until = traffic.paused_until(clock.now());
             let send = |frame: &mut [u8], offload| {
-                traffic.observe_outbound(frame);
-                self.punt.send_routed(frame, offload);
+                if traffic.outbound(frame, clock.now()) {
+                    self.punt.send_outbound(DNS_OUTBOUND, frame, offload);
+                }
             };
             // Cancel safe: a frame is taken only when its branch wins.
             tokio::select! {
                 Ok(()) = self.plan.changed() => set_dns_punt_filter(&self.packets, self.plan.get()),
-                mut punted = self.packets.next() => match rewrite_for_forwarder(&mut punted.frame) {
-                    Some(()) => {
-                        traffic.observe_inbound(&punted.frame);
-                        self.socket.send(&punted.frame, punted.offload);
-                    }
-                    None => self.punt.count_drop(DropReason::Malformed),
-                },
+                () = clock.wait_until(paused_until) => {}
+                first = self.packets.next(), if paused_until.is_none() => {
+                    self.deliver_batch(first, traffic, clock.now());
+                }
                 received = self.socket.receive(send) => {
                     if let Err(error) = received {
                         return error;
                     }
                 }
             }
+            // A flood must not keep the thread from the node's other tasks.
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+impl PuntDnsPort {
+    /// Passes `first` and the frames that wait behind it to dnsmasq, as far as `traffic` admits them.
+    fn deliver_batch(&mut self, first: PuntedFrame, traffic: &mut DnsTrafficFilter, now: Instant) {
+        self.deliver(first, traffic, now);
+        for _ in 1..BATCH_SIZE {
+            if traffic.paused_until(now).is_some() {
+                return;
+            }
+            let Some(punted) = self.packets.try_next() else {
+                return;
+            };
+            self.deliver(punted, traffic, now);
+        }
+    }
+
+    fn deliver(&mut self, mut punted: PuntedFrame, traffic: &mut DnsTrafficFilter, now: Instant) {
+        let rewritten = rewrite_for_forwarder(&mut punted.frame).ok_or(DropReason::Malformed);
+        match rewritten.and_then(|()| traffic.inbound(punted.interface, &punted.frame, now)) {
+            Ok(true) => self.socket.send(&punted.frame, punted.offload),
+            Ok(false) => {}
+            Err(reason) => self.punt.count_drop(reason),
+        }
+    }
+
+    fn send_generated(&mut self, traffic: &mut DnsTrafficFilter) {
+        while let Some(generated) = traffic.next_generated() {
+            match generated {
+                GeneratedFrame::ToClient(frame) => {
+                    self.punt.send_outbound(DNS_OUTBOUND, &frame, Offload::None);
+                }
+                GeneratedFrame::ToDnsmasq(frame) => self.socket.send(&frame, Offload::None),
+            }
         }
     }
 }
 
 fn set_dns_punt_filter(packets: &Subscription, plan: Arc<Plan>) {
-    let addresses = plan.dns_addresses();
+    let (addresses, servers) = (plan.dns_addresses(), plan.dns_servers());
     packets.set_filter(move |packet| {
         let ip = packet.ip;
         let is_whole = ip.fragment.is_none()
@@ -80,7 +125,7 @@ fn set_dns_punt_filter(packets: &Subscription, plan: Arc<Plan>) {
                 .contains_key(&packet.interface.giid)
                 && addresses.contains(&ip.dst))
             .into(),
-            Some((DNS_PORT, 1024..)) if plan.resolvers.contains(&ip.src) => ACCEPT_DNS_ANSWER,
+            Some((DNS_PORT, 1024..)) if servers.contains(&ip.src) => ACCEPT_DNS_ANSWER,
             Some(_) | None => PuntVerdict::Ignore,
         }
     });

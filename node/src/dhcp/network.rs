@@ -20,6 +20,7 @@ pub(super) struct DhcpDataPlane {
     pub(super) site: NodeIdentity,
     pub(super) running: watch::Receiver<RunningConfig>,
     pub(super) role_changes: watch::Receiver<()>,
+    pub(super) clients: super::ClientInputs,
     /// The punted frames for DHCP servers and relay agents.
     pub(super) server_frames: Subscription,
     /// The punted frames for DHCP clients. They have their own queue, so that a flood of requests cannot displace them.
@@ -37,6 +38,11 @@ impl Network for DhcpDataPlane {
             Ok(()) = self.running.changed() => Input::ConfigChanged,
             Ok(()) = self.role_changes.changed() => Input::InterfacesChanged,
         }
+    }
+
+    fn try_next_request(&mut self) -> Option<(Giid, Vec<u8>)> {
+        let punted = self.server_frames.try_next()?;
+        Some((punted.interface, punted.frame))
     }
 
     fn rebuild_plan(&mut self, last_resolvers: &[IpAddr]) -> Arc<Plan> {

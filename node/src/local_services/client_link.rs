@@ -1,4 +1,4 @@
-//! Lets the node open connections through the data plane, from the address of the egress interface.
+//! Lets the node open connections through the data plane, each with a session on the address of the egress interface.
 //!
 //! The sockets are in a private network namespace, whose only link leads to the punt path. The node's Linux gains no
 //! route, and only replies to an open socket enter the namespace.
@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use forwarding::{PuntHandle, PuntService, PuntSocket, flow_of};
+use forwarding::{Outbound, PuntHandle, PuntService, PuntSocket, flow_of};
 use ipnet::IpNet;
 use nix::sched::{CloneFlags, unshare};
 use runtime::watch;
@@ -27,6 +27,11 @@ const SOURCE_ADDRESSES: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(198, 19, 240, 1)),
     IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0xffff, 0, 0, 0, 1)),
 ];
+
+const SENDER: Outbound = Outbound {
+    service: PuntService::OutboundClient,
+    uplink: None,
+};
 
 /// The protocol, remote endpoint and local port of a socket.
 type SocketFlow = (Protocol, Endpoint, u16);
@@ -142,7 +147,7 @@ async fn relay_packets(
     punt: PuntHandle,
     mut open: watch::Receiver<BTreeSet<SocketFlow>>,
 ) -> io::Error {
-    let mut replies = punt.subscribe(PuntService::OutboundClient);
+    let mut replies = punt.subscribe(SENDER.service);
     loop {
         // Cancel safe: a frame is taken only when its branch wins. Biased, so that the filter precedes a socket's first packet.
         tokio::select! {
@@ -154,7 +159,7 @@ async fn relay_packets(
                     (packet.is_local && flows.contains(&(flow.protocol, flow.src, flow.dst.port))).into()
                 });
             }
-            received = socket.receive(|frame, offload| punt.send_routed(frame, offload)) => {
+            received = socket.receive(|frame, offload| punt.send_outbound(SENDER, frame, offload)) => {
                 if let Err(error) = received {
                     return error;
                 }

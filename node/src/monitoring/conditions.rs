@@ -11,6 +11,7 @@ use raft_state::ConfirmationState;
 use crate::configuration::confirm::alarm_message;
 use crate::process::format::millis;
 use crate::status::NodeView;
+use crate::status::host_limits::greediest_hosts;
 use crate::status::interfaces::answer_interfaces;
 use crate::status::members::answer_members;
 use crate::status::routing::answer_routing;
@@ -36,6 +37,7 @@ pub(super) fn current_conditions(ctx: &NodeView) -> Vec<FaultCondition> {
     found.check_roles();
     found.check_load();
     found.check_tables();
+    found.check_host_limits();
     found.check_members();
     found.check_interfaces();
     found.check_services();
@@ -241,6 +243,14 @@ impl ConditionList<'_> {
                 self.add_router_condition("table-full", name, message)
                     .reading = reading;
             }
+        }
+    }
+
+    fn check_host_limits(&mut self) {
+        for (resource, host) in greediest_hosts(self.ctx) {
+            let resource = resource.as_str();
+            let message = format!("host {host} has reached its limit of {resource}");
+            self.add_node_condition("host-limit", &format!("{resource} of {host}"), message);
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use config::bootstrap::{FastPathChoice, SocketKindChoice};
 use config::valid::{
-    Authority, DeviceInterface, NetworkInterface, Node, Router, SessionProcessors,
+    Address, Authority, DeviceInterface, NetworkInterface, Node, Router, SessionProcessors,
 };
 use forwarding::{FastPathPreference, InterfacePlan, Plan, PortKind};
 use routing::UnresolvedRoute;
@@ -19,6 +19,8 @@ use super::{is_link_local, peers, policy, routes};
 const MAX_AUTOMATIC_WORKERS: usize = 16;
 /// The number of cores left for the heartbeat thread, Raft and the API when the session processor count is `automatic`.
 const RESERVED_CORES: usize = 2;
+/// The universal/local bit of an IPv6 interface identifier (RFC 4291 §2.5.1).
+const UNIVERSAL_LOCAL_BIT: u128 = 1 << 57;
 
 /// Inputs of the data-plane plan that come from this process and node.toml instead of the configuration.
 #[derive(Clone, Copy, Debug)]
@@ -76,6 +78,7 @@ pub(crate) fn compile(
     };
     super::nat::set_announced_addresses(&mut plan.interfaces, plan.policy.nat());
     for interface in &mut plan.interfaces {
+        super::mdns::join_groups(node, interface);
         if super::multicast::is_enabled(router, interface.giid) {
             interface.group_macs.push(types::MacAddr::ALL_MULTICAST);
         }
@@ -120,8 +123,8 @@ pub(crate) fn interface_plans<'a>(
     })
 }
 
-/// The interface plans, with the link-local address that routing protocols and router advertisements need. An interface
-/// without one derives it from the interface identifier of its first IPv6 address.
+/// The interface plans, with the link-local address that routing protocols, router advertisements and link-local
+/// gateways need. An interface without one derives it from the interface identifier of its first IPv6 address.
 pub(super) fn interfaces_with_link_local(
     router: &Router,
     node: &Node,
@@ -132,13 +135,24 @@ pub(super) fn interfaces_with_link_local(
         .filter(|it| it.router_advertisement.is_some())
         .map(|it| it.giid)
         .collect();
-    let needs_one = |giid| router.protocols.is_some() || advertising.contains(&giid);
+    let mut gateways = routes::configured_gateways(router);
+    gateways.retain(|(_, it)| is_link_local(*it));
+    let needs_one = |giid| {
+        router.protocols.is_some()
+            || advertising.contains(&giid)
+            || gateways.iter().any(|it| it.0 == giid)
+    };
     for interface in all.iter_mut().filter(|it| needs_one(it.giid)) {
         let mut ips = interface.addresses.iter().map(|it| it.ip);
         if !ips.clone().any(is_link_local)
             && let Some(IpAddr::V6(first)) = ips.find(IpAddr::is_ipv6)
         {
-            let ip = Ipv6Addr::from_bits(0xfe80 << 112 | first.to_bits() & u128::from(u64::MAX));
+            let mut ip =
+                Ipv6Addr::from_bits(0xfe80 << 112 | first.to_bits() & u128::from(u64::MAX));
+            // The router and its gateway may both have the interface identifier 1.
+            if gateways.contains(&(interface.giid, ip.into())) {
+                ip = Ipv6Addr::from_bits(ip.to_bits() ^ UNIVERSAL_LOCAL_BIT);
+            }
             interface.addresses.push(link_local_address(ip));
         }
     }
@@ -162,12 +176,24 @@ fn interface_plan(
         virtual_mac_v4: device.virtual_mac_v4(),
         virtual_mac_v6: device.virtual_mac_v6(),
         addresses: interface_addresses(device, network),
+        gateway_sources: network
+            .addresses
+            .iter()
+            .filter_map(gateway_source)
+            .collect(),
         mtu: network.mtu,
         tenant: network.tenant.clone(),
         source_nat: network.source_nat,
         nat_addresses: Vec::new(),
         group_macs: Vec::new(),
+        leased_resolvers: network.leased_resolvers.clone(),
     }
+}
+
+/// The gateway of `address` and the address itself, if the subnet does not already connect the two.
+fn gateway_source(address: &Address) -> Option<(IpAddr, IpAddr)> {
+    let (gateway, subnet) = (address.gateway?, address.interface.subnet()?);
+    (!subnet.contains(&gateway)).then_some((gateway, address.interface.ip))
 }
 
 /// The configured addresses, followed by the link-local address that the virtual router advertises (RFC 9568 §5.2.9),

@@ -1,14 +1,20 @@
-//! Compiles the NAT rules of a node's interfaces.
+//! Compiles the NAT settings of a node's interfaces, and the router's ordered NAT rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 
-use config::valid::{PoolType, Router, StaticTarget};
+use config::valid::{self, NatAction, NetworkInterface, PoolType, Router, StaticTarget};
 use forwarding::InterfacePlan;
 use ipnet::IpNet;
-use session::policy::{InterfaceRules, NatRules, Route, ServiceInput, StaticMapping, addresses_of};
+use session::policy::{
+    IPV4_KEY_RANGE, InterfaceRules, NatRule, NatRules, PortMode, RangeSet, RedirectAction, Route,
+    ServiceInput, SourceAction, SourceAddress, StaticMapping, addresses_of,
+};
 use types::Giid;
 
+use super::firewall::FirewallCompiler;
+use super::host_services::service_transports;
 use super::service_routes::{ServiceResolver, is_on_link};
 
 /// The maximum number of NAT addresses that one interface announces by gratuitous ARP or neighbour advertisement. It
@@ -54,9 +60,66 @@ pub(super) fn compile(
             .iter()
             .filter(|it| it.outside_interface == Some(interface.giid))
             .map(|it| it.public_prefix);
-        entry.proxied_prefixes = on_link.chain(pooled).chain(mapped).collect();
+        let chosen = rule_addresses(router, interface).map(IpNet::from);
+        entry.proxied_prefixes = on_link.chain(pooled).chain(mapped).chain(chosen).collect();
+        entry.service_ports = service_ports(interface, router.api.port);
     }
     NatRules::new(rules, &mappings)
+}
+
+/// The source addresses that NAT rules use on `interface`, other than its own.
+fn rule_addresses(router: &Router, interface: &NetworkInterface) -> impl Iterator<Item = IpAddr> {
+    let rules = router.nat_rules.iter().filter(|rule| {
+        let mut egress = rule.conditions.egress.iter();
+        egress.any(|it| !it.is_negated && it.value == interface.name)
+    });
+    let addresses = rules.filter_map(|it| it.to_address);
+    addresses.filter(|ip| interface.addresses.iter().all(|it| it.interface.ip != *ip))
+}
+
+/// The protocols and ports of the host services of `interface`.
+fn service_ports(interface: &NetworkInterface, web_port: u16) -> RangeSet {
+    let enabled = interface.host_services.iter().filter(|it| it.is_enabled);
+    let transports = enabled.flat_map(|it| service_transports(it, web_port));
+    transports.fold(RangeSet::default(), |all, it| all.union(&it.to_range_set()))
+}
+
+/// Compiles the ordered NAT rules into those for the source and the redirects.
+pub(super) fn ordered_rules(
+    compiler: &FirewallCompiler<'_>,
+    rules: &[valid::NatRule],
+) -> (Vec<NatRule<SourceAction>>, Vec<NatRule<RedirectAction>>) {
+    let (mut source_rules, mut redirects) = (Vec::new(), Vec::new());
+    for rule in rules {
+        let mut conditions = compiler.flow_match(&rule.conditions);
+        let address = match (rule.action, rule.to_address) {
+            (NatAction::Redirect, _) => {
+                let action = RedirectAction { port: rule.to_port };
+                redirects.push(NatRule::new(rule.number, conditions, action));
+                continue;
+            }
+            (NatAction::NoNat, _) => SourceAddress::Original,
+            (NatAction::SourceNat, None) => SourceAddress::Egress,
+            (NatAction::SourceNat, Some(address)) => {
+                let ipv4 = RangeSet::from(IPV4_KEY_RANGE);
+                let other_family = if address.is_ipv4() {
+                    ipv4.complement()
+                } else {
+                    ipv4
+                };
+                conditions.source.exclude.push(Arc::new(other_family));
+                SourceAddress::Fixed(address)
+            }
+        };
+        let port_mode = match rule.port_mode {
+            valid::PortMode::Keep => PortMode::Keep,
+            valid::PortMode::Static => PortMode::Static,
+            valid::PortMode::Random => PortMode::Random,
+        };
+        let action = SourceAction { address, port_mode };
+        source_rules.push(NatRule::new(rule.number, conditions, action));
+    }
+    (source_rules, redirects)
 }
 
 /// Builds each interface's NAT rules from the pools and uplinks in service-routes, and adds those routes' gateways to

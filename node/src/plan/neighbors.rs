@@ -1,13 +1,13 @@
 //! Compiles a redundancy group's probe targets: tracked neighbours and the peer node.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use config::valid::{Bfd, DeviceInterface, Node, RedundancyGroup, Router};
 use vrrp::{BfdPlan, NeighborPlan};
 
 use super::other_node;
 use super::redundancy::{DevicesByInterface, member_devices, vrrp_device_of};
-use crate::probe::find_on_link_source;
+use crate::probe::{OnLinkSource, find_on_link_source};
 
 /// The probe plans of `node` for `group`: its tracked neighbours and, with BFD, the peer node.
 pub(crate) fn compile(
@@ -17,6 +17,7 @@ pub(crate) fn compile(
 ) -> Vec<NeighborPlan> {
     let tracked = group.tracked_hosts.iter().filter_map(|tracked| {
         let next = tracked.gateway.unwrap_or(tracked.address);
+        let link = find_on_link_source(next, node).or_else(|| gateway_link(next, router, node))?;
         Some(NeighborPlan {
             address: tracked.address,
             gateway: tracked.gateway,
@@ -29,30 +30,56 @@ pub(crate) fn compile(
             },
             is_other_router: tracked.is_vrrp_peer,
             bfd: tracked.bfd.map(bfd_plan),
-            ..arp_or_nd_probe_plan(next, node, found)?
+            ..arp_or_nd_probe_plan(next, link, node, found)
         })
     });
     let peer = other_node(router, node).filter(|_| group.bfd.is_some());
     let devices = peer.into_iter().flat_map(|it| member_devices(group, it));
     let there = devices.filter_map(|device| {
+        let address = lowest_utility_address(device)?;
         Some(NeighborPlan {
             is_other_router: true,
             bfd: group.bfd.map(bfd_plan),
-            ..arp_or_nd_probe_plan(lowest_utility_address(device)?, node, found)?
+            ..arp_or_nd_probe_plan(address, find_on_link_source(address, node)?, node, found)
         })
     });
     tracked.chain(there).collect()
 }
 
-/// A plan that probes `address` only by ARP or Neighbor Discovery, with weight 0; `None` if it is not on-link.
+/// Finds the shared interface of `node` on which `gateway`, which is in no subnet, is configured.
+fn gateway_link(gateway: IpAddr, router: &Router, node: &Node) -> Option<OnLinkSource> {
+    let gateways = super::routes::configured_gateways(router);
+    let mut shared = node.device_interfaces.iter().filter(|it| it.is_shared());
+    let (device, interface) = shared.find_map(|device| {
+        let mut interfaces = device.network_interfaces.iter();
+        Some((
+            device,
+            interfaces.find(|it| gateways.contains(&(it.giid, gateway)))?,
+        ))
+    })?;
+    let mut addresses: Vec<_> = interface.addresses.iter().collect();
+    addresses.sort_by_key(|it| it.gateway != Some(gateway));
+    let mut own = addresses.iter().filter_map(|it| it.interface.utility);
+    let source = own.find(|it| it.is_ipv4() == gateway.is_ipv4());
+    Some(OnLinkSource {
+        device: device.interface_name.clone(),
+        vlan: interface.vlan,
+        source: source.unwrap_or(match gateway {
+            IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+            IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+        }),
+    })
+}
+
+/// A plan that probes `address` on `link` only by ARP or Neighbor Discovery, with weight 0.
 fn arp_or_nd_probe_plan(
     address: IpAddr,
+    link: OnLinkSource,
     node: &Node,
     found: &DevicesByInterface,
-) -> Option<NeighborPlan> {
-    let link = find_on_link_source(address, node)?;
+) -> NeighborPlan {
     let (resolved, vlan) = (device_by_name(&link.device, node, found), link.vlan);
-    Some(NeighborPlan {
+    NeighborPlan {
         address,
         gateway: None,
         tcp_port: None,
@@ -63,7 +90,7 @@ fn arp_or_nd_probe_plan(
         weight: 0,
         is_other_router: false,
         bfd: None,
-    })
+    }
 }
 
 /// The lowest utility address (a node's own, unshared address) on the VLAN that carries VRRP, so that both nodes choose

@@ -30,8 +30,12 @@ pub(crate) fn compile(
         session_types: with_dns_session_type(session_types(types), router.dns_timeout),
         default_timeouts: default_timeouts(types),
     });
-    let firewall = FirewallCompiler::new(&authority.firewall, router, fetched).compile_rules(rules);
-    policy.with_nat(nat).with_firewall(firewall)
+    let compiler = FirewallCompiler::new(&authority.firewall, router, fetched);
+    let (source_rules, redirects) = super::nat::ordered_rules(&compiler, &router.nat_rules);
+    policy
+        .with_nat(nat)
+        .with_ordered_nat(source_rules, redirects)
+        .with_firewall(compiler.compile_rules(rules))
 }
 
 fn compile_tenant(from: &Tenant, node: &Node) -> to::TenantInput {

@@ -1,10 +1,11 @@
 //! Compiles a node's connected and static routes, and its routing protocol settings.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use config::valid::{
-    NetworkInterface, Node, NodeInterface, Protocols, Router, RoutingPlacement, StaticRoute,
-    StaticTarget,
+    ForwardingMethod, NetworkInterface, Node, NodeInterface, Protocols, Router, RoutingPlacement,
+    StaticRoute, StaticTarget,
 };
 use forwarding::InterfacePlan;
 use ipnet::IpNet;
@@ -12,6 +13,7 @@ use routing::{ComputedRoutes, ConnectedInterface, DependentRoute};
 use types::{Giid, Name};
 
 use super::redundancy::GroupAssignment;
+use super::service_routes::is_on_link;
 
 /// A node's configured routing: interfaces, static routes and protocol settings.
 #[derive(Clone, Debug, Default)]
@@ -38,11 +40,14 @@ impl RoutingIntent {
         let interfaces = super::forwarding::interfaces_with_link_local(router, node, &grouping);
         let placement = router.protocols.as_ref().map(|it| it.placement);
         let statics = router.static_routes.iter();
-        let fixed = statics.clone().filter(|it| dependent_route(it).is_none());
+        let statics = statics.filter(|route| !is_only_on_peer(route, router, node));
+        let fixed = statics
+            .clone()
+            .filter(|it| dependent_route(it, node).is_none());
         let unconditional_routes: Vec<_> = fixed
             .filter_map(|it| static_route(it, &node.name))
             .collect();
-        let dependent = statics.filter_map(|it| Some((dependent_route(it)?, it.is_tracked)));
+        let dependent = statics.filter_map(|it| Some((dependent_route(it, node)?, it.is_tracked)));
         let peer = super::other_node(router, node);
         let others = peer.into_iter().flat_map(connected_interfaces);
         let connected = connected_interfaces(node);
@@ -95,16 +100,57 @@ fn punt_interface(interface: &InterfacePlan, placement: RoutingPlacement) -> frr
     punt_interface
 }
 
-fn dependent_route(route: &StaticRoute) -> Option<DependentRoute> {
-    let gateway = match route.target {
-        StaticTarget::Recursive(gateway) => Some(gateway),
-        StaticTarget::Gateway { gateway, .. } => route.is_tracked.then_some(gateway),
-        StaticTarget::OnLink(_) | StaticTarget::Blackhole => None,
+/// Every gateway of an address, a service-route or a static route, with the interface on whose link it is.
+pub(super) fn configured_gateways(router: &Router) -> BTreeSet<(Giid, IpAddr)> {
+    let mut all = BTreeSet::new();
+    for interface in router.all_interfaces() {
+        let gateways = interface.addresses.iter().filter_map(|it| it.gateway);
+        all.extend(gateways.map(|it| (interface.giid, it)));
+    }
+    for route in &router.service_routes {
+        if let ForwardingMethod::NextHops(hops) = &route.delivery {
+            for hop in hops {
+                all.extend(hop.gateway_v4.map(|it| (hop.via.giid, IpAddr::V4(it))));
+                all.extend(hop.gateway_v6.map(|it| (hop.via.giid, IpAddr::V6(it))));
+            }
+        }
+    }
+    for route in &router.static_routes {
+        if let StaticTarget::Gateway { gateway, via } = &route.target {
+            all.extend(via.iter().map(|it| (it.giid, *gateway)));
+        }
+    }
+    all
+}
+
+/// Whether the gateway of `route` is in no subnet, and the route names an interface for it only on the other node.
+fn is_only_on_peer(route: &StaticRoute, router: &Router, node: &Node) -> bool {
+    let StaticTarget::Gateway { gateway, via } = &route.target else {
+        return false;
     };
+    interface_on_node(via, &node.name).is_none()
+        && !router
+            .all_interfaces()
+            .any(|it| is_on_link(it, (*gateway).into()))
+}
+
+fn dependent_route(route: &StaticRoute, node: &Node) -> Option<DependentRoute> {
+    let (gateway, via) = match &route.target {
+        StaticTarget::Recursive(gateway) => (*gateway, None),
+        StaticTarget::Gateway { gateway, via } if route.is_tracked => {
+            (*gateway, interface_on_node(via, &node.name))
+        }
+        StaticTarget::Gateway { .. } | StaticTarget::OnLink(_) | StaticTarget::Blackhole => {
+            return None;
+        }
+    };
+    let is_in_subnet = super::network_interfaces(node)
+        .any(|it| Some(it.giid) == via && is_on_link(it, gateway.into()));
     Some(DependentRoute {
         prefix: route.prefix,
         distance: route.distance,
-        gateway: gateway?,
+        gateway,
+        via: via.filter(|_| !is_in_subnet),
         is_gateway_down: false,
     })
 }
@@ -129,4 +175,47 @@ fn static_route(from: &StaticRoute, node: &Name) -> Option<routing::StaticRoute>
 
 fn interface_on_node(via: &[NodeInterface], node: &Name) -> Option<Giid> {
     via.iter().find(|it| it.node == *node).map(|it| it.giid)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The example pair, with a port on node a only whose address and gateway both end in 1.
+    fn site_with_link_local_gateway() -> config::Valid {
+        let more = "
+config authority router pair node a device-interface own interface-name own0
+config authority router pair node a device-interface own network-interface own global-id 9
+config authority router pair node a device-interface own network-interface own address 2001:db8:9::1 prefix-length 64
+config authority router pair routing default-instance static-route ::/0 1 next-hop fe80::1
+config authority router pair routing default-instance static-route ::/0 1 next-hop-interface a own node a
+";
+        let example = include_str!("../../../proto/config/examples/site.conf");
+        config::check(&[example, more].concat()).unwrap()
+    }
+
+    #[test]
+    fn derived_link_local_address_differs_from_the_gateway() {
+        let valid = site_with_link_local_gateway();
+        let router = &valid.routers()[0];
+        let interfaces = crate::plan::forwarding::interfaces_with_link_local(
+            router,
+            &router.nodes[0],
+            &GroupAssignment::default(),
+        );
+        let own = interfaces.iter().find(|it| it.giid == Giid(9)).unwrap();
+        let addresses: Vec<_> = own.addresses.iter().map(|it| it.ip.to_string()).collect();
+        assert_eq!(addresses, ["2001:db8:9::1", "fe80::200:0:0:1"]);
+    }
+
+    #[test]
+    fn link_local_route_exists_only_on_the_node_that_it_names() {
+        let valid = site_with_link_local_gateway();
+        let router = &valid.routers()[0];
+        for (node, expected) in router.nodes.iter().zip([1, 0]) {
+            let intent = RoutingIntent::of(router, node);
+            assert_eq!(intent.unconditional_routes.len(), expected);
+            assert_eq!(intent.configured_routes.unresolved, []);
+        }
+    }
 }

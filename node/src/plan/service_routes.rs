@@ -132,6 +132,11 @@ impl<'a> ServiceResolver<'a> {
         Some(to::NextHop {
             interface: hop.via.giid,
             gateway_v4: hop.gateway_v4.filter(|_| needs_gateway),
+            leased_routes: if needs_gateway {
+                hop.leased_routes.clone()
+            } else {
+                BTreeMap::new()
+            },
             gateway_v6: hop.gateway_v6.filter(|_| needs_gateway),
             pool: pool.cloned(),
         })

@@ -107,6 +107,7 @@ fn service_scope_ports_gateway_and_timeouts_reach_the_policy() {
     let hop = NextHop {
         interface: Giid(2),
         gateway_v4: "203.0.113.77".parse().ok(),
+        leased_routes: std::collections::BTreeMap::new(),
         gateway_v6: None,
         pool: None,
     };

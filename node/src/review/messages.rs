@@ -39,14 +39,17 @@ pub(super) fn broken_assertion(
     let cause = match (example.rule, &example.service) {
         (Some(rule), _) => format!("firewall rule {rule}"),
         (None, Some(service)) => format!("service {service}"),
-        (None, None) if example.target == DeliveryTarget::Router => {
-            "the router's access policy".to_owned()
-        }
+        (None, None) if example.target.is_router() => "the router's access policy".to_owned(),
         (None, None) => "the default, because no service or rule matches".to_owned(),
     };
     let flow = formatter.describe_flow(example);
     let reason = match assertion.expectation {
         AssertionExpectation::Never => format!("it is broken: {flow} is allowed by {cause}"),
+        AssertionExpectation::Always
+            if matches!(example.target, DeliveryTarget::Redirected(..)) =>
+        {
+            format!("it is broken: a nat-rule takes {flow}")
+        }
         AssertionExpectation::Always if example.is_deliverable => {
             format!("it is broken: {flow} is refused by {cause}")
         }

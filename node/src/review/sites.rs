@@ -65,7 +65,7 @@ impl AddressPlaceholders {
                 leases.entry(client.name.clone()).or_insert(LeasedAddress {
                     address: Ipv4Net::new_assert((network + 1).into(), 30),
                     gateway: Some((network + 2).into()),
-                    resolvers: Vec::new(),
+                    ..LeasedAddress::default()
                 });
             }
         }

@@ -104,6 +104,60 @@ fn access_changes_name_senders_ports_and_destinations() {
 }
 
 #[test]
+fn nat_target_of_one_tenant_leaves_the_routers_service_to_the_allowed_hosts_of_others() {
+    let review = review_office_change(&[
+        "service dns address 192.0.2.1",
+        "service dns transport udp port-range 53",
+        "service dns access-policy staff permission allow",
+        "service dns access-policy 192.0.2.128/25 permission deny",
+        "router pair service-route dns service-name dns",
+        "router pair service-route dns tenant guest",
+        "router pair service-route dns nat-target 198.19.20.80",
+    ]);
+    assert_eq!(
+        review.access_changes,
+        ["guest, servers and staff (192.0.2.128/25) lose UDP 53 to the router at 192.0.2.1"]
+    );
+}
+
+#[test]
+fn redirected_flows_reach_the_router_instead_of_their_destination() {
+    let review = |more: &[&str], assertion: &[&str]| {
+        let rule = [
+            "tenant guest",
+            "destination 198.51.100.0/24",
+            "destination-port 53",
+            "action redirect",
+        ];
+        let rule = rule
+            .iter()
+            .chain(more)
+            .map(|it| format!("router pair nat-rule 10 {it}"));
+        let assertion = assertion
+            .iter()
+            .map(|it| format!("firewall assertion dns {it}"));
+        review_office_change(&rule.chain(assertion).collect::<Vec<_>>())
+    };
+    let loss = "guest loses TCP 53 and UDP 53 to 198.51.100.0/24";
+    let gain = "guest gains TCP 53 and UDP 53 to 198.51.100.0/24, redirected to the router";
+    assert_eq!(review(&[], &[]).access_changes, [gain, loss]);
+    assert_eq!(review(&["to-port 54"], &[]).access_changes, [loss]);
+    let asserted = |reaches| {
+        review(
+            &[],
+            &[
+                "tenant guest",
+                "destination 198.51.100.0/24",
+                "destination-port 53",
+                reaches,
+            ],
+        )
+    };
+    assert_eq!(asserted("reaches never").problems, []);
+    assert_only_problem(&asserted("reaches always"), &["a nat-rule takes"]);
+}
+
+#[test]
 fn adding_a_narrower_service_reports_the_tenants_that_gain_and_lose_access() {
     let review = review_office_change(&[
         "service lobby address 198.19.20.80",

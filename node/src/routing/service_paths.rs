@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
+use std::time::Duration;
 
-use config::valid::{Authority, Node, Reachability, Router};
+use config::valid::{Authority, Dhcp, Node, Reachability, Router};
 use forwarding::{NextHops, ProbeResult, ProbeTarget};
+use ipnet::Ipv4Net;
 use session::policy::{NextHop, PathId, Route, ServiceRoute};
 use types::{Giid, Hop, Instant, Name};
 
+use super::failback::FailbackTimers;
 use super::reachability::{ProbeVerdict, probe_targets};
 use crate::plan::network_interfaces;
 use crate::plan::service_routes::ServiceResolver;
@@ -47,7 +50,11 @@ pub(crate) struct ServicePath {
     /// The path's configured next hop; `None` if the FIB provides it, or if the route has next hops only on the other
     /// node.
     hop: Option<Hop>,
+    /// Whether the path should lead to the Internet, but its interface's DHCP lease names no router.
+    lacks_router: bool,
     reachability: Option<Reachability>,
+    /// If set, sessions leave the path once a preferred one has been up for this long.
+    pub(super) failback_delay: Option<Duration>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -83,6 +90,7 @@ pub(super) struct ServicePaths {
     addressed_interfaces: BTreeSet<(Giid, bool)>,
     /// The probe verdict of each path that is not passing. These survive a commit.
     failed_verdicts: BTreeMap<PathId, ProbeVerdict>,
+    failback: FailbackTimers,
     pub(super) statuses: Arc<Vec<PathStatus>>,
     /// Services for which some tenant or family has no path that is up.
     pub(super) unreachable_services: BTreeSet<Name>,
@@ -96,6 +104,10 @@ impl ServicePaths {
             addresses.map(|address| (it.giid, address.interface.ip.is_ipv4()))
         });
         self.addressed_interfaces = families.collect();
+        let without_router: BTreeSet<_> = network_interfaces(node)
+            .filter(|it| it.dhcp == Dhcp::Client && router.is_uplink_without_route(it))
+            .map(|it| it.giid)
+            .collect();
         self.paths.clear();
         for service in &authority.services {
             let Route::ServiceRoutes(set) = resolver.compile_route(service) else {
@@ -108,6 +120,7 @@ impl ServicePaths {
             ] {
                 let is_of_family = |ip: IpAddr| ip.is_ipv4() == family.is_ipv4();
                 let is_offered = prefixes.iter().any(|it| is_of_family(it.addr()));
+                let is_default = family.is_ipv4() && prefixes.contains(&Ipv4Net::default().into());
                 let is_usable = |it: &&ServiceRoute| it.target.map_or(is_offered, is_of_family);
                 for route in set.routes.iter().filter(is_usable) {
                     let mut candidates = resolver.routes_of(service).iter();
@@ -118,7 +131,10 @@ impl ServicePaths {
                             route: route.clone(),
                             family,
                             hop,
+                            lacks_router: is_default
+                                && hop.is_some_and(|it| without_router.contains(&it.interface)),
                             reachability: configured.and_then(|it| it.options.reachability.clone()),
+                            failback_delay: configured.and_then(|it| it.options.failback_delay),
                         }));
                     }
                 }
@@ -157,13 +173,19 @@ impl ServicePaths {
         let unprobed = |it| self.unprobed_status(it, state, seen);
         let mut statuses: Vec<_> = self.paths.iter().map(unprobed).collect();
         for status in &mut statuses {
+            let unusable = status.hop.filter(|_| status.path.lacks_router);
+            let id = unusable.map(|it| status.path.route.path_id(it));
+            state.failed_paths.extend(id);
             self.failed_verdicts
                 .extend(apply_probes(status, &before, state, seen));
         }
-        self.unreachable_services.clear();
-        for group in statuses.chunk_by_mut(|a, b| {
+        let are_alternatives = |a: &PathStatus, b: &PathStatus| {
             (&a.path.service, a.path.family) == (&b.path.service, b.path.family)
-        }) {
+        };
+        let groups = statuses.chunk_by(are_alternatives);
+        state.failback_paths = self.failback.update(groups, seen.now);
+        self.unreachable_services.clear();
+        for group in statuses.chunk_by_mut(are_alternatives) {
             if !mark_selected_paths(group) {
                 self.unreachable_services
                     .extend(group.first().map(|it| it.path.service.clone()));
@@ -192,6 +214,7 @@ impl ServicePaths {
             Some(hop) if !addressed.contains(&(hop.interface, is_ipv4)) => {
                 Some(PathFault::NoAddress)
             }
+            Some(_) if path.lacks_router => Some(PathFault::NoRoute),
             Some(hop) => (!state.is_live(hop)).then_some(PathFault::GatewayDown),
         };
         PathStatus {

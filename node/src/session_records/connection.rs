@@ -1,41 +1,85 @@
-//! A non-blocking socket to a collector, which tracks how many records a failure may have lost.
+//! A non-blocking socket to a collector, which keeps each sent message until a failure can no longer affect it.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::SocketAddr;
+use std::os::fd::AsRawFd as _;
 use std::time::Duration;
 
 use config::valid::RecordTransport;
-use nix::sys::socket::{setsockopt, sockopt};
+use nix::sys::socket::{MsgFlags, recv, setsockopt, sockopt};
 use socket2::{Domain, Socket, Type};
 use types::Instant;
 
-/// A TCP connection to a collector fails when its handshake or data is unacknowledged for this long.
-const TCP_USER_TIMEOUT: Duration = Duration::from_secs(10);
+use super::send_buffer::{unacknowledged_bytes, unsent_bytes};
+
+/// A TCP connection fails when its handshake or transmitted data is unacknowledged for this long. `TCP_USER_TIMEOUT`
+/// would also end the connection to a collector that only pauses.
+const TCP_ACK_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time within which a collector is assumed to read what its kernel has acknowledged.
+const TCP_READ_WINDOW: Duration = Duration::from_secs(20);
 /// The time within which an ICMP error or an ARP failure for a UDP datagram is reported. After it, the datagram counts
 /// as delivered.
 const UDP_ERROR_WINDOW: Duration = Duration::from_secs(4);
+/// Beyond this many kept bytes, the oldest messages count as delivered early, unless TCP still awaits their
+/// acknowledgement.
+const MAX_KEPT_BYTES: usize = 8 << 20;
+
+/// An encoded syslog or IPFIX message.
+pub(super) struct Message {
+    pub(super) bytes: Vec<u8>,
+    /// The number of session records in the message; 0 for IPFIX templates.
+    pub(super) record_count: u64,
+    /// The number of records for this collector before this message.
+    pub(super) sequence: u64,
+}
+
+struct SentMessage {
+    message: Message,
+    sent_at: Instant,
+    /// The number of bytes written to the socket up to the end of the message.
+    end: u64,
+}
+
+/// The messages that a failed connection may not have delivered, oldest first.
+pub(super) struct Undelivered {
+    /// Messages that reached the collector's host, but of which the collector has left at least one unread.
+    pub(super) doubtful: Vec<Message>,
+    /// The later messages, for which there is no sign of arrival.
+    pub(super) missing: Vec<Message>,
+}
 
 pub(super) struct CollectorConnection {
     socket: Socket,
     is_stream: bool,
     /// The number of bytes of the current message that have been written to the socket.
-    written_bytes: usize,
-    /// The counts of recently sent records that a socket error could still affect, each with the time at which they
-    /// count as delivered.
-    unconfirmed_records: VecDeque<(Instant, u64)>,
+    partial_bytes: usize,
+    written_bytes: u64,
+    /// The number of bytes that TCP has acknowledged.
+    acknowledged_bytes: u64,
+    /// When the collector last acknowledged data, or had none to acknowledge.
+    progress_at: Instant,
+    /// Since when the handshake or transmitted data awaits an acknowledgement.
+    waiting_since: Option<Instant>,
+    kept: VecDeque<SentMessage>,
+    /// The total length of the messages in `kept`.
+    pub(super) kept_bytes: usize,
     /// Whether at least one message has been delivered, as far as the transport can tell.
     pub(super) is_working: bool,
 }
 
 impl CollectorConnection {
-    pub(super) fn open(address: SocketAddr, transport: RecordTransport) -> io::Result<Self> {
+    pub(super) fn open(
+        address: SocketAddr,
+        transport: RecordTransport,
+        now: Instant,
+    ) -> io::Result<Self> {
         let is_stream = transport == RecordTransport::Tcp;
         let kind = if is_stream { Type::STREAM } else { Type::DGRAM };
         let socket = Socket::new(Domain::for_address(address), kind, None)?;
         socket.set_nonblocking(true)?;
         match address {
-            _ if is_stream => socket.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))?,
+            _ if is_stream => {}
             SocketAddr::V4(_) => setsockopt(&socket, sockopt::Ipv4RecvErr, &true)?,
             SocketAddr::V6(_) => setsockopt(&socket, sockopt::Ipv6RecvErr, &true)?,
         }
@@ -44,61 +88,139 @@ impl CollectorConnection {
             Ok(()) | Err(_) => Ok(Self {
                 socket,
                 is_stream,
+                partial_bytes: 0,
                 written_bytes: 0,
-                unconfirmed_records: VecDeque::new(),
+                acknowledged_bytes: 0,
+                progress_at: now,
+                waiting_since: None,
+                kept: VecDeque::new(),
+                kept_bytes: 0,
                 is_working: false,
             }),
         }
     }
 
-    /// Returns any socket error since the last call, and counts old enough records as delivered.
+    /// Returns any socket error since the last call, and forgets the messages that count as delivered.
     pub(super) fn check_for_errors(&mut self, now: Instant) -> io::Result<()> {
         match self.socket.read(&mut [0; 512]) {
             Ok(0) if self.is_stream => {
-                // A collector that closes with unread data, or gets more afterwards, sends a reset.
-                if self.socket.take_error()?.is_none() {
-                    self.unconfirmed_records.clear();
-                }
                 return Err(io::Error::other("the collector closed the connection"));
             }
             Err(error) if error.kind() != ErrorKind::WouldBlock => return Err(error),
             Ok(_) | Err(_) => {}
         }
-        let unconfirmed = &mut self.unconfirmed_records;
-        while unconfirmed.front().is_some_and(|it| it.0 <= now) {
-            unconfirmed.pop_front();
-            self.is_working = true;
+        let (window, until, bytes) = if self.is_stream {
+            self.check_acknowledgements(now)?;
+            (TCP_READ_WINDOW, self.progress_at, self.acknowledged_bytes)
+        } else {
+            (UDP_ERROR_WINDOW, now, self.written_bytes)
+        };
+        while let Some(oldest) = self.kept.front().filter(|it| it.end <= bytes) {
+            let is_old = oldest.sent_at + window <= until;
+            if !is_old && self.kept_bytes <= MAX_KEPT_BYTES {
+                break;
+            }
+            self.is_working |= is_old;
+            self.kept_bytes -= oldest.message.bytes.len();
+            self.kept.pop_front();
         }
         Ok(())
     }
 
-    /// Writes a `message` that holds `records` records, and returns whether all of it was written. After `false`, the
-    /// next call must pass a message of the same length.
-    pub(super) fn send(&mut self, message: &[u8], records: u64, now: Instant) -> io::Result<bool> {
-        let rest = message.get(self.written_bytes..).unwrap_or_default();
+    fn check_acknowledgements(&mut self, now: Instant) -> io::Result<()> {
+        let outstanding = unacknowledged_bytes(&self.socket)?;
+        let acknowledged = self.written_bytes.saturating_sub(outstanding);
+        if acknowledged > self.acknowledged_bytes {
+            (self.acknowledged_bytes, self.progress_at) = (acknowledged, now);
+            (self.waiting_since, self.is_working) = (None, true);
+        } else if outstanding == 0 {
+            self.progress_at = now;
+        }
+        let is_connecting = self.written_bytes == 0 && self.socket.peer_addr().is_err();
+        if !is_connecting && outstanding <= unsent_bytes(&self.socket)? {
+            self.waiting_since = None;
+        } else if *self.waiting_since.get_or_insert(now) + TCP_ACK_TIMEOUT <= now {
+            let text = "the collector does not answer";
+            return Err(io::Error::new(ErrorKind::TimedOut, text));
+        }
+        Ok(())
+    }
+
+    #[cfg(test)]
+    pub(super) const fn is_waiting(&self) -> bool {
+        self.waiting_since.is_some()
+    }
+
+    /// Whether the collector keeps its TCP connection, but has accepted no data for some time.
+    pub(super) fn is_stalled(&self, now: Instant) -> bool {
+        self.is_stream && self.progress_at + TCP_ACK_TIMEOUT <= now
+    }
+
+    /// Writes a `message`, and returns whether all of it was written. After `false`, the next call must pass a message
+    /// of the same length.
+    pub(super) fn write(&mut self, message: &[u8]) -> io::Result<bool> {
+        let rest = message.get(self.partial_bytes..).unwrap_or_default();
         match self.socket.write(rest) {
-            Ok(length) => self.written_bytes += length,
+            Ok(length) => {
+                self.partial_bytes += length;
+                self.written_bytes += length as u64;
+            }
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             Err(error) => return Err(error),
         }
-        if self.written_bytes < message.len() {
-            return Ok(false);
+        let is_complete = self.partial_bytes >= message.len();
+        if is_complete {
+            self.partial_bytes = 0;
         }
-        self.written_bytes = 0;
-        let until = if self.is_stream {
-            now + 2 * TCP_USER_TIMEOUT
-        } else {
-            now + UDP_ERROR_WINDOW
-        };
-        match self.unconfirmed_records.back_mut() {
-            Some((last, count)) if *last == until => *count += records,
-            Some(_) | None => self.unconfirmed_records.push_back((until, records)),
-        }
-        Ok(true)
+        Ok(is_complete)
     }
 
-    /// The number of sent records that may not have arrived if the connection fails now.
-    pub(super) fn unconfirmed_record_count(&self) -> u64 {
-        self.unconfirmed_records.iter().map(|it| it.1).sum()
+    /// Keeps the `message` that [`Self::write`] has just completed.
+    pub(super) fn keep(&mut self, message: Message, now: Instant) {
+        self.kept_bytes += message.bytes.len();
+        self.kept.push_back(SentMessage {
+            message,
+            sent_at: now,
+            end: self.written_bytes,
+        });
+    }
+
+    /// Closes the connection after `error`. `was_failing` says that nothing has been delivered since an earlier error.
+    pub(super) fn abort(self, error: &io::Error, was_failing: bool) -> Undelivered {
+        let arrived = if self.is_stream {
+            // Otherwise the kernel would go on sending what the next connection repeats.
+            let _closed_anyway = self.socket.set_linger(Some(Duration::ZERO));
+            let outstanding = unacknowledged_bytes(&self.socket);
+            let acknowledged = outstanding.map_or(self.acknowledged_bytes, |it| {
+                self.written_bytes.saturating_sub(it)
+            });
+            self.kept.partition_point(|it| it.end <= acknowledged)
+        } else if error.kind() == ErrorKind::ConnectionRefused && !was_failing {
+            // While a port stays closed, ICMP is rate limited, and the first error may not be about the first loss.
+            self.first_refused().unwrap_or(0)
+        } else {
+            0
+        };
+        let mut messages = self.kept.into_iter().map(|it| it.message);
+        // A collector that has read everything closes with a FIN, and otherwise with a reset.
+        let is_reset = error.kind() == ErrorKind::ConnectionReset;
+        let doubtful = messages
+            .by_ref()
+            .take(arrived)
+            .filter(|_| is_reset)
+            .collect();
+        Undelivered {
+            doubtful,
+            missing: messages.collect(),
+        }
+    }
+
+    /// The index in `kept` of the datagram that the first ICMP error quotes.
+    fn first_refused(&self) -> Option<usize> {
+        let mut quote = [0; 512];
+        let length = recv(self.socket.as_raw_fd(), &mut quote, MsgFlags::MSG_ERRQUEUE).ok()?;
+        let quote = quote.get(..length)?;
+        let mut messages = self.kept.iter();
+        messages.position(|it| it.message.bytes.starts_with(quote))
     }
 }

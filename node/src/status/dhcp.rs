@@ -1,36 +1,25 @@
 //! `show dhcp`: servers, relay agents, clients and leases.
 
-use std::collections::BTreeMap;
-
 use ::dhcp::{ClientStatus, GrantedLease, Plan};
 use ops::ApiError;
-use proto::ops::{DhcpClient, DhcpInterface, DhcpLease, DhcpReply, ShowDhcpRequest};
+use proto::ops::{DhcpInterface, DhcpLease, DhcpReply, ShowDhcpRequest};
 use types::Giid;
 
+use super::dhcp_client::client_row;
 use super::{NodeView, Query};
 
 impl Query for ShowDhcpRequest {
     async fn answer(self, ctx: &NodeView) -> Result<DhcpReply, ApiError> {
         let (plan, status) = (ctx.dhcp.plan(), ctx.dhcp.status());
         let granted = ctx.dhcp.granted_leases().await;
-        let mut used = BTreeMap::<Giid, u64>::new();
-        for lease in &granted {
-            let server = plan.servers.get(&lease.interface);
-            if server.is_some_and(|it| it.is_dynamic(lease.address)) {
-                *used.entry(lease.interface).or_default() += 1;
-            }
-        }
+        let pools = ::dhcp::pool_usage(&plan, &granted);
         let interface = |giid: &Giid, mode: &str| {
             let counters = status.counters.get(giid).copied().unwrap_or_default();
-            let server = plan.servers.get(giid);
             DhcpInterface {
                 interface: plan.interface_name(*giid),
                 mode: mode.to_owned(),
-                pool_size: server.map(|it| {
-                    let all = it.pools.iter().flat_map(|pool| pool.range.clone());
-                    all.filter(|ip| !it.assignments.contains_key(ip)).count() as u64
-                }),
-                pool_used: server.map(|_| used.get(giid).copied().unwrap_or(0)),
+                pool_size: pools.get(giid).map(|it| it.size),
+                pool_used: pools.get(giid).map(|it| it.used),
                 received: counters.received,
                 sent: counters.sent,
                 ignored: counters.ignored,
@@ -50,18 +39,6 @@ impl Query for ShowDhcpRequest {
             leases: granted.into_iter().map(|it| lease_row(&plan, it)).collect(),
             ..DhcpReply::default()
         })
-    }
-}
-
-fn client_row(interface: String, status: &ClientStatus) -> DhcpClient {
-    let lease = status.lease.as_ref();
-    DhcpClient {
-        interface,
-        state: status.state.unwrap_or("idle").to_owned(),
-        address: lease.map(|it| it.address.to_string()),
-        gateway: lease.and_then(|it| Some(it.gateway?.to_string())),
-        server: lease.map(|it| it.server.to_string()),
-        expires_unix_ms: lease.map(|it| it.expires_ms),
     }
 }
 

@@ -33,6 +33,9 @@ impl Query for ShowSessionsRequest {
         };
         let interfaces = ctx.data_plane.interfaces().list();
         let name = |giid: Giid| {
+            if giid == Giid::ROUTER {
+                return "router".to_owned();
+            }
             let found = interfaces.iter().find(|interface| interface.giid == giid);
             found.map_or_else(|| format!("giid {giid}"), |it| it.name.to_string())
         };

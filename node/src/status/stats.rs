@@ -41,12 +41,15 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: MetricFamily) -> Vec<Stat> {
         MetricFamily::Failovers => failover_stats(ctx),
         MetricFamily::Rib => rib_stats(ctx),
         MetricFamily::Tables => stats_per_row(&table_usage(ctx), table_stats),
+        MetricFamily::HostLimits => super::host_limits::host_limit_stats(ctx),
+        MetricFamily::Mdns => mdns_stats(ctx),
         MetricFamily::Alarms => alarm_stats(ctx),
         MetricFamily::Audit => {
             let audited = ctx.records.snapshot.get().audit_entry_count;
             labeled_stats(&[], [("events produced", count_value(audited))])
         }
         MetricFamily::Config => config_stats(ctx),
+        MetricFamily::DhcpClient => super::dhcp_client::dhcp_client_stats(ctx),
         MetricFamily::Metadata => metadata_stats(ctx),
         MetricFamily::SessionRecovery => recovery_stats(ctx),
         MetricFamily::PeerPaths => stats_per_row(&answer_peers(ctx).paths, peer_path_stats),
@@ -72,8 +75,10 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: MetricFamily) -> Vec<Stat> {
             stats_per_row(&answer_interfaces(ctx).interfaces, interface_stats)
         }
         MetricFamily::Drops => drop_stats(ctx),
+        MetricFamily::DhcpServer => super::dhcp_server_stats::dhcp_server_stats(ctx),
         MetricFamily::Fib => fib_stats(ctx),
         MetricFamily::RouteUpdates => route_update_stats(ctx),
+        MetricFamily::Dns => super::dns::dns_stats(ctx),
         MetricFamily::Host => host_stats(ctx),
         MetricFamily::WebSocket => websocket_stats(&ctx.web.hub_stats()),
         MetricFamily::Telemetry => Signal::ALL
@@ -98,6 +103,16 @@ fn metric_store_stats(ctx: &NodeView) -> Vec<Stat> {
         ("series", count_value(store.series)),
     ];
     labeled_stats(&[], values)
+}
+
+fn mdns_stats(ctx: &NodeView) -> Vec<Stat> {
+    let counters = &ctx.multicast.mdns_counters;
+    let values = [("relayed", &counters.relayed), ("sent", &counters.sent)];
+    let relaxed = core::sync::atomic::Ordering::Relaxed;
+    labeled_stats(
+        &[],
+        values.map(|(name, it)| (name, count_value(it.load(relaxed)))),
+    )
 }
 
 fn alarm_stats(ctx: &NodeView) -> Vec<Stat> {

@@ -63,6 +63,7 @@ pub(crate) async fn trace_flow(
         egress: trace.egress.as_ref().map(Name::to_string),
         next_hop: trace.next_hop.map(|(ip, _)| ip.to_string()),
         next_hop_state: trace.next_hop.map(|it| next_hop_text(it.1).to_owned()),
+        nat_rule: trace.nat_rule,
         nat_source: trace.nat_source.map(|it| it.to_string()),
         nat_destination: trace.nat_destination.map(|it| it.to_string()),
         session: trace.session.map(|it| it.to_string()),
@@ -118,6 +119,10 @@ fn explain_delivery(trace: &Trace) -> String {
             format!("The packet leaves by {egress} if next hop {ip} answers, which was not tested.")
         }
         Some((ip, _)) => format!("The packet leaves by {egress} to {ip}."),
+        None if trace.is_local && trace.nat_rule.is_some() => format!(
+            "The packet is redirected to the router, which accepts it at {}.",
+            text_or_empty(trace.nat_destination)
+        ),
         None if trace.is_local => "The router itself accepts the packet.".to_owned(),
         None => format!(
             "The packet is translated, and then evaluated again as if it had arrived on {egress}."
@@ -153,9 +158,7 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
             dst.ip
         ),
         DropReason::NoService | DropReason::UnsolicitedInbound if trace.is_local => {
-            format!(
-                "No host-service or port forward serves {protocol} {dst}, an address of the router."
-            )
+            explain_closed_port(trace, key)
         }
         DropReason::NoService if trace.service.is_some() => format!(
             "Service {service} does not lead to the host behind the 1:1 mapping of {}.",
@@ -186,6 +189,17 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
             src.ip
         ),
         _ => reason.help().to_owned(),
+    }
+}
+
+fn explain_closed_port(trace: &Trace, FlowKey { dst, protocol, .. }: &FlowKey) -> String {
+    match trace.nat_destination {
+        Some(to) => {
+            format!("The packet is redirected to {to}, where the router has no {protocol} service.")
+        }
+        None => format!(
+            "No host-service or port forward serves {protocol} {dst}, an address of the router."
+        ),
     }
 }
 

@@ -68,7 +68,7 @@ pub(super) fn start(
     let placements = placers.collect();
     let kernel_addresses = start_device_watcher(parts, &running_config, links, subsystem);
     start_sync_monitor(parts, subsystem);
-    let dhcp = super::dhcp::start(parts, &running_config, subsystem);
+    let dhcp = super::dhcp::start(parts, &running_config, routing.clone(), subsystem);
     let leases = dhcp.client_leases();
     start_reconciler(parts, running_sender, &running_config, leases, subsystem);
     let view = NodeView {

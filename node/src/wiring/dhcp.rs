@@ -5,11 +5,13 @@ use types::{Instant, Revision};
 
 use super::SharedHandles;
 use crate::configuration::running::RunningConfig;
-use crate::dhcp::{DhcpHandle, LEASE_FILE};
+use crate::dhcp::{ClientInputs, DhcpHandle, LEASE_FILE};
+use crate::routing::RoutingSnapshot;
 
 pub(super) fn start(
     parts: &SharedHandles,
     running: &watch::Receiver<RunningConfig>,
+    routing: watch::Receiver<RoutingSnapshot>,
     subsystem: &mut Subsystem,
 ) -> DhcpHandle {
     let record = running.get().record.clone();
@@ -22,5 +24,10 @@ pub(super) fn start(
     };
     let node = (parts.data_plane.clone(), parts.identity.clone());
     let changes = (running.clone(), parts.roles.changes());
-    crate::dhcp::start(settings, node, changes, parts.clock, subsystem)
+    let clients = ClientInputs::new(
+        parts.cluster_name.clone(),
+        parts.cluster.control.watch(),
+        Box::new(move |interface, gateway| routing.get().uplink_health(interface, gateway)),
+    );
+    crate::dhcp::start(settings, node, changes, clients, parts.clock, subsystem)
 }

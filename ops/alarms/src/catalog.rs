@@ -129,8 +129,8 @@ pub static CATALOG: &[AlarmDefinition] = &[
     },
     AlarmDefinition {
         kind: "dns-no-resolver", category: Category::Interface, severity: Severity::Critical, hold_times_s: (0, 1),
-        cause: "The DNS forwarder has no upstream resolver, or none has answered for 8 s.",
-        impact: "Hosts resolve only cached and local names.",
+        cause: "The DNS forwarder has no upstream resolver, or no upstream resolver or no server of a domain has answered for 8 s.",
+        impact: "Hosts resolve only cached and local names, in that domain or in general.",
         next_step: "Check the uplinks and the resolvers in 'tandem show dhcp', or set a dns server that every uplink reaches.",
     },
     AlarmDefinition {
@@ -176,6 +176,12 @@ pub static CATALOG: &[AlarmDefinition] = &[
         next_step: "See 'tandem show dhcp' for the reason, and check the provider's equipment.",
     },
     AlarmDefinition {
+        kind: "dhcp-no-router", category: Category::Interface, severity: Severity::Critical, hold_times_s: (10, 1),
+        cause: "The DHCP lease of an interface with source-nat names no router and no route.",
+        impact: "The interface reaches only the hosts on its link.",
+        next_step: "Ask the provider for the router's address, and set it as gateway-ip of the service-route's next-hop, with gateway-on-link true.",
+    },
+    AlarmDefinition {
         kind: "memory", category: Category::System, severity: Severity::Critical, hold_times_s: (5, 5),
         cause: "More than 90 % of a machine's memory is in use; it clears at 80 %.",
         impact: "The kernel may kill the node.",
@@ -192,6 +198,12 @@ pub static CATALOG: &[AlarmDefinition] = &[
         cause: "More than 90 % of the session table, the neighbour table or the ports of a NAT address is in use; it clears at 80 %.",
         impact: "When it is full, new sessions are refused, new neighbours cannot be resolved, or NAT ports are shared.",
         next_step: "'tandem show stats aggregate-session by-tenant' and 'by-service' show the source of the sessions; shorten their timeouts, or raise max-sessions.",
+    },
+    AlarmDefinition {
+        kind: "host-limit", category: Category::Platform, severity: Severity::Minor, hold_times_s: (1, 5),
+        cause: "A host has exceeded its share of a queue, table or rate in the last 30 s.",
+        impact: "Some of its packets or requests are dropped. Other hosts keep their shares.",
+        next_step: "Look for a scan, a loop or a faulty program on that host; 'tandem show stats host-limit' counts the refusals.",
     },
     AlarmDefinition {
         kind: "version", category: Category::Asset, severity: Severity::Critical, hold_times_s: (5, 0),

@@ -8,7 +8,9 @@ use clap::Args;
 use types::Protocol;
 
 mod clear;
+mod clear_leases;
 mod configure;
+mod dhcp_client;
 mod diagnostics;
 mod flows;
 mod ha;
@@ -21,7 +23,9 @@ mod since;
 mod system;
 
 pub use clear::ClearCommand;
+pub use clear_leases::ClearLeaseArgs;
 pub use configure::{CommitArgs, CommitOptions, ConfigureCommand};
+pub use dhcp_client::DhcpRequest;
 pub use diagnostics::{
     BundleArgs, CaptureArgs, ClearArpArgs, DiagnosticCommand, PingArgs, SaveCommand,
     ServicePingArgs, TracerouteArgs,

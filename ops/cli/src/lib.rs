@@ -34,15 +34,15 @@ mod view;
 pub use admin::{AdminArgs, run_create_admin};
 pub use args::{
     AlarmsArgs, AlarmsRequest, BgpView, BundleArgs, CandidateArgs, CaptureArgs, ClearArpArgs,
-    ClearBgpArgs, ClearCommand, ClusterCommand, ClusterRequest, CommitArgs, CommitOptions,
-    ConfigArgs, ConfigureCommand, DeleteCommand, DeleteSessionsArgs, Detail, DeviceInterfaceArgs,
-    DiagnosticCommand, DropsArgs, EventsArgs, ExplainArgs, FailureKind, FibArgs, FibView,
-    ForceQuorumArgs, HaArgs, HaLinkArg, HaRequest, HaView, InitArgs, JoinArgs, MachineArgs,
-    MaintenanceArgs, MemberKindArg, MembersOptions, MetricsView, OspfView, PingArgs, RemoveArgs,
-    ReplaceArgs, RequestCommand, RequestOptions, RevokeArgs, RibArgs, RibPart, RoutingRequest,
-    RoutingView, RowLimit, SaveCommand, ServicePingArgs, SessionsArgs, ShowOptions, Since,
-    StatsArgs, StatsRequest, SwitchoverArgs, SystemArgs, TokenArgs, TraceArgs, TracerouteArgs, Ttl,
-    UpgradeCommand, ValidateArgs, WhatIf,
+    ClearBgpArgs, ClearCommand, ClearLeaseArgs, ClusterCommand, ClusterRequest, CommitArgs,
+    CommitOptions, ConfigArgs, ConfigureCommand, DeleteCommand, DeleteSessionsArgs, Detail,
+    DeviceInterfaceArgs, DhcpRequest, DiagnosticCommand, DropsArgs, EventsArgs, ExplainArgs,
+    FailureKind, FibArgs, FibView, ForceQuorumArgs, HaArgs, HaLinkArg, HaRequest, HaView, InitArgs,
+    JoinArgs, MachineArgs, MaintenanceArgs, MemberKindArg, MembersOptions, MetricsView, OspfView,
+    PingArgs, RemoveArgs, ReplaceArgs, RequestCommand, RequestOptions, RevokeArgs, RibArgs,
+    RibPart, RoutingRequest, RoutingView, RowLimit, SaveCommand, ServicePingArgs, SessionsArgs,
+    ShowOptions, Since, StatsArgs, StatsRequest, SwitchoverArgs, SystemArgs, TokenArgs, TraceArgs,
+    TracerouteArgs, Ttl, UpgradeCommand, ValidateArgs, WhatIf,
 };
 pub use configure::{configure, run_configure};
 pub use diagnostics::run_diagnostic;

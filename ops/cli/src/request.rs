@@ -11,7 +11,9 @@ use proto::ops::{
     DrillRequest, DropCandidatesRequest, MaintenanceRequest, RestartRoutingRequest,
     SurviveClusterRequest, SwitchoverRequest, ThawClusterRequest,
 };
+use proto::ops::{ClearDhcpLeasesRequest, ReleaseDhcpLeaseRequest, RenewDhcpLeaseRequest};
 
+use crate::args::DhcpRequest;
 use crate::args::{
     AlarmsRequest, ClusterRequest, DrillArgs, DrillKind, HaRequest, MaintenanceArgs,
     RequestCommand, RoutingRequest,
@@ -38,6 +40,7 @@ pub async fn request(command: &RequestCommand) -> Result<CliOutput, Failure> {
             send_request(command, AcknowledgeAlarmsRequest { ids, comment }).await
         }
         RequestCommand::Stats(_) => send_request(command, ClearStatsRequest {}).await,
+        RequestCommand::Dhcp(dhcp) => send_dhcp_request(command, dhcp).await,
         RequestCommand::Ha(HaRequest::Switchover(args)) => {
             let request = SwitchoverRequest {
                 group: args.group.clone(),
@@ -91,6 +94,24 @@ pub async fn request(command: &RequestCommand) -> Result<CliOutput, Failure> {
     }
 }
 
+async fn send_dhcp_request(
+    command: &RequestCommand,
+    request: &DhcpRequest,
+) -> Result<CliOutput, Failure> {
+    match request.clone() {
+        DhcpRequest::ClearLease(args) => {
+            let (lease, interface) = (args.lease, args.interface);
+            send_request(command, ClearDhcpLeasesRequest { lease, interface }).await
+        }
+        DhcpRequest::Renew { interface, .. } => {
+            send_request(command, RenewDhcpLeaseRequest { interface }).await
+        }
+        DhcpRequest::Release {
+            interface, renew, ..
+        } => send_request(command, ReleaseDhcpLeaseRequest { interface, renew }).await,
+    }
+}
+
 async fn send_request(
     command: &RequestCommand,
     request: impl Call<Reply: View>,
@@ -135,6 +156,7 @@ const fn verification_command(command: &RequestCommand) -> &'static str {
     match command {
         RequestCommand::Alarms(_) => "tandem show alarms",
         RequestCommand::Stats(_) => "tandem show stats",
+        RequestCommand::Dhcp(_) => "tandem show dhcp",
         RequestCommand::Ha(_) => "tandem show ha",
         RequestCommand::Cluster(_) => "tandem show cluster",
         RequestCommand::Routing(RoutingRequest::ClearArp(_)) => "tandem show neighbors",

@@ -5,6 +5,7 @@ mod cluster;
 mod commit;
 mod config;
 mod dhcp;
+mod dhcp_client;
 mod diagnostics;
 mod drops;
 mod fib;

@@ -92,3 +92,28 @@ fn keepalived_file_with_syntax_errors_or_no_instance_is_rejected() {
         ));
     }
 }
+
+#[test]
+fn gateways_outside_the_subnet_keep_their_interface() {
+    let text = GATEWAY_CONF
+        .replace("198.51.100.9", "2001:db8:2::1/64")
+        .replace(
+            "default via 203.0.113.2 dev eth0",
+            "default via 198.51.100.1 dev eth0 onlink
+         default via inet6 fe80::1 dev eth0
+         198.51.100.2 dev eth0
+         198.18.8.0/24 via 198.51.100.2
+         198.18.7.0/24 via 203.0.113.2 dev eth0",
+        );
+    let import = import::keepalived(&text).unwrap();
+    fill_placeholders(&import, &[]);
+    assert_contains(
+        &import,
+        &[
+            "0.0.0.0/0 1 next-hop 198.51.100.1 next-hop-interface a eth0",
+            "::/0 1 next-hop fe80::1 next-hop-interface a eth0",
+            "198.18.8.0/24 1 next-hop 198.51.100.2 next-hop-interface a eth0",
+            "198.18.7.0/24 1 next-hop 203.0.113.2 exit",
+        ],
+    );
+}

@@ -269,3 +269,16 @@ fn ssr_file_with_syntax_errors_or_no_authority_is_rejected() {
         assert!(matches!(import::ssr(text), Err(ImportError::Syntax(1, _))));
     }
 }
+
+#[test]
+fn static_route_keeps_its_interface_only_for_a_gateway_outside_the_subnets() {
+    let route = "router edge routing default-instance static-route 198.18.9.0/24 7";
+    for (gateway, is_kept) in [("198.19.255.1", true), ("203.0.113.2", false)] {
+        let import = import_with(&[
+            &format!("{route} next-hop {gateway}"),
+            &format!("{route} next-hop-interface left uplink node left"),
+        ]);
+        let has_interface = import.configuration.contains("next-hop-interface");
+        assert_eq!(has_interface, is_kept, "{}", import.configuration);
+    }
+}

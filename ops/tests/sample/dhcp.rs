@@ -1,6 +1,38 @@
-//! A sample reply of `show dhcp`.
+//! Sample replies of `show dhcp` and `request dhcp`.
 
-use proto::ops::{DhcpClient, DhcpInterface, DhcpLease, DhcpReply};
+use proto::ops::{
+    ClearDhcpLeasesReply, ClearDhcpLeasesRequest, DhcpClient, DhcpClientReply, DhcpInterface,
+    DhcpLease, DhcpReply, ReleaseDhcpLeaseRequest, RenewDhcpLeaseRequest,
+};
+
+use super::MockHandlers;
+
+pub(super) fn add_request_handlers(calls: &mut MockHandlers) {
+    calls.register(|_: ClearDhcpLeasesRequest, _| {
+        Ok(ClearDhcpLeasesReply {
+            cleared: 1,
+            replicated: Some(true),
+            ..ClearDhcpLeasesReply::default()
+        })
+    });
+    calls.register(|_: RenewDhcpLeaseRequest, _| {
+        Ok(DhcpClientReply {
+            client: dhcp_reply().clients.pop(),
+            granted: true,
+            ..DhcpClientReply::default()
+        })
+    });
+    calls.register(|it: ReleaseDhcpLeaseRequest, _| {
+        Ok(DhcpClientReply {
+            client: Some(DhcpClient {
+                interface: it.interface,
+                state: "released".into(),
+                ..DhcpClient::default()
+            }),
+            ..DhcpClientReply::default()
+        })
+    });
+}
 
 pub(super) fn dhcp_reply() -> DhcpReply {
     DhcpReply {
@@ -22,6 +54,7 @@ pub(super) fn dhcp_reply() -> DhcpReply {
             gateway: Some("203.0.113.10".into()),
             server: Some("203.0.113.10".into()),
             expires_unix_ms: Some(1_795_300_000_000),
+            ..DhcpClient::default()
         }],
         leases: vec![DhcpLease {
             interface: "lan".into(),

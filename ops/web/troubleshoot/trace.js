@@ -16,6 +16,7 @@ export function decision(it) {
     ["Route", it.route],
     ["Egress", it.egress],
     ["Next hop", [it.next_hop, it.next_hop_state].filter(Boolean).join(", ")],
+    ["NAT rule", it.nat_rule],
     ["Source NAT", it.nat_source],
     ["Destination NAT", it.nat_destination],
     ["Session", it.session],

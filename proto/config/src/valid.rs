@@ -8,6 +8,8 @@ mod access;
 mod api;
 mod authority;
 mod dhcp;
+mod dhcp_client;
+mod dns;
 mod firewall;
 mod host_service;
 mod interface;
@@ -32,17 +34,22 @@ pub use authority::{
     SessionTypes, Source, SourceNat, Tenant, TenantMember, Timeouts, Transport, TransportProtocol,
     TransportStateEnforcement,
 };
-pub use dhcp::{Dhcp, DhcpAssignment, DhcpHost, DhcpOptions, DhcpPool, DhcpRelay, DhcpServer};
+pub use dhcp::{
+    BootClient, Dhcp, DhcpAssignment, DhcpHost, DhcpOptions, DhcpPool, DhcpRelay, DhcpServer,
+};
+pub use dhcp_client::DhcpClient;
+pub(crate) use dns::self_and_parents;
+pub use dns::{DnsDomain, DnsNames, DnsRecord};
 pub use firewall::{
     AddressSet, Addresses, Assertion, AssertionExpectation, Firewall, FirewallRule, FlowConditions,
     IcmpType, IpProtocol, Negatable, PortSet, Ports, RateScope, RuleAction,
 };
 pub use host_service::{HostService, HostServiceType};
 pub use interface::{Address, DeviceInterface, NetworkInterface, Vrrp};
-pub use lease::LeasedAddress;
+pub use lease::{LeasedAddress, LeasedRoutes};
 pub use monitoring::{AlarmShelf, MatchType, MetricsRetentionProfile, Monitoring};
 pub use multicast::{MembershipInterface, Pim, PimInterface, is_multicast_prefix};
-pub use nat::{BidirectionalNat, NatPool, PoolEntry, PoolType};
+pub use nat::{BidirectionalNat, NatAction, NatPool, NatRule, PoolEntry, PoolType, PortMode};
 pub use peer::{Adjacency, PathLimits, PathPolicy, Resiliency, Secret, Security, SessionRecovery};
 pub use router::{
     Bfd, ForwardingMethod, Member, NextHop, Node, NodeInterface, RedundancyGroup, RevertPolicy,

@@ -29,6 +29,7 @@ const EXEMPT_LEAVES: &[&str] = &[
     "<name> dhcp",
     "session-processor-mode",
     "other-router",
+    "gateway-on-link",
     "blackhole",
     "use-learned-routes",
 ];

@@ -33,6 +33,8 @@ pub struct DaemonPolicy {
     pub max_restart_delay: Duration,
     /// Returns the part of an output line to log, which may be empty. `None` discards all further output.
     pub log_filter: fn(&str) -> Option<&str>,
+    /// Whether a message that passed the filter is logged as a warning.
+    pub is_warning: fn(&str) -> bool,
     /// Logs a failure, given its description and the restart delay.
     pub log_failure: fn(&str, Duration),
 }
@@ -116,9 +118,9 @@ impl Supervisor {
             }
         };
         let (last, last_output) = watch::channel(String::new());
-        let (name, filter) = (self.name.clone(), self.policy.log_filter);
+        let (name, policy) = (self.name.clone(), self.policy);
         let mut log_task = JoinSet::new();
-        log_task.spawn(log::log_output(name, output, filter, last, self.clock));
+        log_task.spawn(log::log_output(name, output, policy, last, self.clock));
         let now = self.clock.now();
         self.state.running = child.id().map(|id| (id, now));
         self.state.last_response_at = now;

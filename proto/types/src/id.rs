@@ -81,6 +81,11 @@ impl fmt::Display for Name {
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct Giid(pub u16);
 
+impl Giid {
+    /// The ingress interface of a session that the router itself opens. No configured interface has this ID.
+    pub const ROUTER: Self = Self(0);
+}
+
 impl fmt::Display for Giid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

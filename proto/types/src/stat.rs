@@ -8,6 +8,9 @@
 //! Commands, profiles, the store and the manual read these tables. Unregistered metrics are neither shown nor
 //! stored.
 
+mod dhcp_client;
+mod dhcp_server;
+mod dns;
 mod forwarding;
 mod redundancy;
 mod system;
@@ -63,8 +66,18 @@ pub enum MetricFamily {
     Rib,
     /// Route update metrics: `routing/route-updates`.
     RouteUpdates,
+    /// Metrics of the DHCP servers and relay agents: `dhcp/server`.
+    DhcpServer,
+    /// DHCP client metrics: `dhcp-client`.
+    DhcpClient,
     /// Data plane table metrics: `platform/table`.
     Tables,
+    /// DNS forwarder metrics: `dns`.
+    Dns,
+    /// Refusals because of limits per host: `host-limit`.
+    HostLimits,
+    /// Metrics of the mDNS relay: `mdns`.
+    Mdns,
     /// Metrics of the host machine: `system`.
     Host,
     /// Alarm metrics: `alarm`.
@@ -83,7 +96,7 @@ pub enum MetricFamily {
 
 impl MetricFamily {
     /// All metric families.
-    pub const ALL: [Self; 32] = [
+    pub const ALL: [Self; 37] = [
         Self::Threads,
         Self::InternalApplication,
         Self::Sessions,
@@ -108,7 +121,12 @@ impl MetricFamily {
         Self::Fib,
         Self::Rib,
         Self::RouteUpdates,
+        Self::DhcpClient,
+        Self::DhcpServer,
         Self::Tables,
+        Self::HostLimits,
+        Self::Mdns,
+        Self::Dns,
         Self::Host,
         Self::Alarms,
         Self::Audit,
@@ -145,7 +163,12 @@ impl MetricFamily {
             Self::Fib => &forwarding::FIB,
             Self::Rib => &forwarding::RIB,
             Self::RouteUpdates => &forwarding::ROUTE_UPDATES,
+            Self::DhcpClient => &dhcp_client::DHCP_CLIENT,
+            Self::DhcpServer => &dhcp_server::DHCP_SERVER,
             Self::Tables => &system::TABLES,
+            Self::HostLimits => &forwarding::HOST_LIMITS,
+            Self::Mdns => &forwarding::MDNS,
+            Self::Dns => &dns::DNS,
             Self::Host => &system::HOST,
             Self::Alarms => &system::ALARMS,
             Self::Audit => &system::AUDIT,

@@ -2,11 +2,14 @@
 //!
 //! Unlike the other parsers, this one allocates. It runs behind the punt path's rate limit.
 
+mod classless_routes;
+
 use core::net::Ipv4Addr;
 use std::collections::BTreeMap;
 
 use types::MacAddr;
 
+pub use self::classless_routes::ClasslessRoute;
 use crate::bytes::{array_at, be16, be32};
 
 /// The UDP port of servers and relay agents.
@@ -54,6 +57,22 @@ pub mod option {
     pub const REBINDING_TIME: u8 = 59;
     /// Client identifier.
     pub const CLIENT_ID: u8 = 61;
+    /// Option overload: whether the `file` and `sname` fields hold options.
+    pub const OVERLOAD: u8 = super::OPTION_OVERLOAD;
+    /// The size of the largest IP packet that the client accepts.
+    pub const MAX_MESSAGE_SIZE: u8 = 57;
+    /// Vendor class identifier.
+    pub const VENDOR_CLASS: u8 = 60;
+    /// Boot file name.
+    pub const BOOT_FILE: u8 = 67;
+    /// User class (RFC 3004).
+    pub const USER_CLASS: u8 = 77;
+    /// The client's fully qualified domain name (RFC 4702).
+    pub const CLIENT_FQDN: u8 = 81;
+    /// The client's system architecture types (RFC 4578).
+    pub const CLIENT_ARCHITECTURE: u8 = 93;
+    /// The end of the options in a field.
+    pub const END: u8 = super::OPTION_END;
     /// Relay agent information (RFC 3046).
     pub const RELAY_AGENT: u8 = 82;
     /// Classless static routes (RFC 3442).
@@ -81,6 +100,22 @@ impl MessageType {
     pub const RELEASE: Self = Self(7);
     /// DHCPINFORM: a client requests options without a lease.
     pub const INFORM: Self = Self(8);
+}
+
+/// The Client FQDN option (RFC 4702).
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct ClientFqdn<'a> {
+    /// The flags byte.
+    pub flags: u8,
+    /// The name as text. Of a name in the canonical encoding, this is only the first label.
+    pub name: &'a [u8],
+}
+
+impl ClientFqdn<'_> {
+    /// The S flag: the server updates the client's A record.
+    pub const SERVER_UPDATES: u8 = 0x01;
+    /// The E flag: the name is a sequence of DNS labels, each preceded by its length.
+    pub const CANONICAL: u8 = 0x04;
 }
 
 /// A DHCP message. Fields have the names of RFC 2131 §2.
@@ -224,6 +259,18 @@ impl Message {
     pub fn option_addresses(&self, code: u8) -> impl Iterator<Item = Ipv4Addr> {
         let (addresses, _) = self.get(code).unwrap_or_default().as_chunks::<4>();
         addresses.iter().copied().map(Ipv4Addr::from)
+    }
+
+    /// The Client FQDN option; `None` if it is absent or truncated.
+    pub fn client_fqdn(&self) -> Option<ClientFqdn<'_>> {
+        let (&[flags, _, _], name) = self.get(option::CLIENT_FQDN)?.split_first_chunk::<3>()?;
+        let name = match name {
+            [length, rest @ ..] if flags & ClientFqdn::CANONICAL != 0 => {
+                rest.get(..usize::from(*length))?
+            }
+            _ => name,
+        };
+        Some(ClientFqdn { flags, name })
     }
 
     /// Adds or replaces an option.

@@ -3,6 +3,7 @@
 //! - [`packet::parse`] turns a frame into a small `Copy` value in one pass.
 //! - [`rewrite`] changes a frame in place and updates its checksums (RFC 1624).
 //! - [`build`] writes frames into a caller-owned buffer.
+//! - [`merged`] splits a frame that GRO has merged.
 //! - [`vrrp`] parses advertisements with the receive checks of RFC 9568.
 //! - [`heartbeat`] and [`fabric`] encode the messages on the HA links.
 //! - [`presence`] builds reachability probes.
@@ -31,7 +32,9 @@ pub mod ipv4;
 pub mod ipv6;
 pub mod link_hello;
 pub mod liveness;
+pub mod mdns;
 pub mod membership;
+pub mod merged;
 pub mod ndp;
 pub mod ospf;
 pub mod packet;

@@ -12,7 +12,9 @@ use crate::checksum::Sum;
 use crate::ethernet::{self, EtherType};
 use crate::{IpPacket, ipv6};
 
-pub use message::{GroupRecord, Message, MessageBuilder, ROBUSTNESS, RecordKind, is_igmp_or_mld};
+pub use message::{
+    GroupRecord, Message, MessageBuilder, Query, ROBUSTNESS, RecordKind, is_igmp_or_mld,
+};
 
 const IGMP_QUERY: u8 = 0x11;
 const IGMP_REPORT: u8 = 0x16;

@@ -30,8 +30,12 @@ mod fpm;
 mod heartbeat;
 #[path = "../fuzz/src/icmp_error.rs"]
 mod icmp_error;
+#[path = "../fuzz/src/mdns.rs"]
+mod mdns;
 #[path = "../fuzz/src/membership.rs"]
 mod membership;
+#[path = "../fuzz/src/merged.rs"]
+mod merged;
 #[path = "../fuzz/src/mutation.rs"]
 mod mutation;
 #[path = "../fuzz/src/ndp.rs"]
@@ -58,6 +62,11 @@ fn icmp_error_fuzz_target_passes_on_mutated_seeds() {
 }
 
 #[test]
+fn merged_frame_fuzz_target_passes_on_mutated_seeds() {
+    mutation::run_on_mutated_seeds("merged", MUTATIONS, merged::run);
+}
+
+#[test]
 fn vrrp_fuzz_target_passes_on_mutated_seeds() {
     mutation::run_on_mutated_seeds("vrrp", MUTATIONS, vrrp::run);
 }
@@ -80,6 +89,11 @@ fn dhcp_fuzz_target_passes_on_mutated_seeds() {
 #[test]
 fn igmp_and_mld_fuzz_target_passes_on_mutated_seeds() {
     mutation::run_on_mutated_seeds("membership", MUTATIONS, membership::run);
+}
+
+#[test]
+fn mdns_fuzz_target_passes_on_mutated_seeds() {
+    mutation::run_on_mutated_seeds("mdns", MUTATIONS, mdns::run);
 }
 
 #[test]

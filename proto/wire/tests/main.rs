@@ -3,6 +3,7 @@
 mod fpm;
 mod fuzz_bodies;
 mod generated_packets;
+mod merged;
 mod naive;
 mod neighbours;
 mod parsing;

@@ -94,11 +94,35 @@ fn static_route_uses_its_lowest_distance_and_is_updated_without_removal() {
             distance,
             target: StaticTarget::Blackhole,
         };
-        static_route_stanzas(&distances.iter().map(route).collect::<Vec<_>>())
+        static_route_stanzas(&distances.iter().map(route).collect::<Vec<_>>(), &[])
     };
     let sent = |old, new| update_commands(&routes(old), &routes(new)).unwrap();
     assert_eq!(sent(&[1], &[7, 9]), ["ip route 198.18.7.0/24 blackhole 7"]);
     assert_eq!(sent(&[1], &[]), ["no ip route 198.18.7.0/24 blackhole"]);
+}
+
+#[test]
+fn static_route_is_onlink_only_if_its_gateway_is_outside_the_subnets() {
+    let interfaces = [PuntInterface {
+        giid: Giid(2),
+        mtu: 1500,
+        addresses: vec!["203.0.113.2/24".parse().unwrap()],
+        next_hops: Vec::new(),
+    }];
+    for (gateway, flag) in [("203.0.113.9", ""), ("198.51.100.1", " onlink")] {
+        let route = StaticRoute {
+            prefix: "0.0.0.0/0".parse().unwrap(),
+            distance: 5,
+            target: StaticTarget::Gateway {
+                gateway: gateway.parse().unwrap(),
+                via: Some(Giid(2)),
+            },
+        };
+        assert_eq!(
+            render_commands(&static_route_stanzas(&[route], &interfaces)),
+            [format!("ip route 0.0.0.0/0 {gateway} g2{flag} 5")]
+        );
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use types::{DropReason, Endpoint, FlowKey, Instant};
 
-use super::{ExternalAddress, Nat, find_address};
+use super::{ExternalAddress, Nat, SourcePort, find_address};
 use crate::port_space::{PortSpaceKind, ReserveOutcome};
 use crate::random::Random;
 
@@ -23,7 +23,7 @@ impl Nat {
         external: IpAddr,
         now: Instant,
     ) -> Result<Endpoint, DropReason> {
-        self.map_flow_where(key, external, now, |_| true)
+        self.map_flow_where(key, external, now, SourcePort::Keep, |_| true)
     }
 
     /// Allocates the translated source endpoint for a new session with `key`, on a port that `is_allowed` accepts.
@@ -32,6 +32,7 @@ impl Nat {
         key: &FlowKey,
         external: IpAddr,
         now: Instant,
+        source_port: SourcePort,
         is_allowed: impl Fn(u16) -> bool,
     ) -> Result<Endpoint, DropReason> {
         let address =
@@ -47,7 +48,10 @@ impl Nat {
         {
             return Ok(outside);
         }
-        if let Ok(mapping) = self.map_endpoint(key.protocol, key.src, external, now) {
+        let (protocol, inside) = (key.protocol, key.src);
+        if let Ok(mapping) =
+            self.map_endpoint_where(protocol, inside, external, now, source_port, &is_allowed)
+        {
             if is_allowed(mapping.outside.port) && self.add_destination(key, mapping.outside) {
                 return Ok(mapping.outside);
             }
@@ -58,7 +62,31 @@ impl Nat {
             .ok_or(DropReason::NatExhausted)
     }
 
-    /// Checks whether a NAT port on `external` is available for a new session with `key`, without allocating it.
+    /// Maps a new session with `key` to `outside`, even if other endpoints use that port for other destinations. Returns
+    /// whether it did; pair each `true` with a [`Nat::release_flow`].
+    ///
+    /// The mapping is a shared one, because those record their destination exactly.
+    pub fn pin_flow(&mut self, key: &FlowKey, outside: Endpoint) -> bool {
+        self.can_pin_flow(key, outside)
+            && find_address(&mut self.addresses, outside.ip)
+                .is_some_and(|it| it.try_share_port(key, outside.port).is_some())
+    }
+
+    /// Whether [`Nat::pin_flow`] would succeed.
+    pub fn can_pin_flow(&mut self, key: &FlowKey, outside: Endpoint) -> bool {
+        PortSpaceKind::of(key.protocol).is_some_and(|kind| kind.is_keepable(outside.port))
+            && find_address(&mut self.addresses, outside.ip)
+                .is_some_and(|it| it.is_port_free_for(key, outside.port))
+    }
+
+    /// Whether the source port of `key` is free on `external`.
+    pub fn can_keep_port(&mut self, key: &FlowKey, external: IpAddr, now: Instant) -> bool {
+        let linger = self.settings.linger;
+        find_address(&mut self.addresses, external)
+            .is_some_and(|it| it.can_keep_port(key.protocol, key.src, now, linger))
+    }
+
+    /// Checks whether this node's blocks of `external` have a port for a new session with `key`, without allocating it.
     pub fn check_flow(
         &mut self,
         key: &FlowKey,

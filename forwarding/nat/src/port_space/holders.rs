@@ -30,17 +30,17 @@ struct BlockPorts {
 
 impl PortHolders {
     pub(super) fn new() -> Self {
-        Self((0..PortBlock::COUNT).map(|_| None).collect())
+        Self((0..PortBlock::TABLE_LEN).map(|_| None).collect())
     }
 
     pub(super) fn get(&self, port: u16) -> Option<&PortHolder> {
-        let (block, offset) = PortBlock::containing(port)?;
+        let (block, offset) = PortBlock::storing(port);
         let ports = self.0.get(usize::from(block.index()))?.as_deref()?;
         ports.holders.get(usize::from(offset))?.as_ref()
     }
 
     pub(super) fn get_mut(&mut self, port: u16) -> Option<&mut PortHolder> {
-        let (block, offset) = PortBlock::containing(port)?;
+        let (block, offset) = PortBlock::storing(port);
         let entry = self.0.get_mut(usize::from(block.index()))?;
         let ports = entry.as_deref_mut()?;
         ports.holders.get_mut(usize::from(offset))?.as_mut()
@@ -60,7 +60,7 @@ impl PortHolders {
 
     /// Assigns `port` to `holder`, and returns the port's block.
     pub(super) fn put(&mut self, port: u16, holder: PortHolder) -> Option<PortBlock> {
-        let (block, offset) = PortBlock::containing(port)?;
+        let (block, offset) = PortBlock::storing(port);
         let entry = self.0.get_mut(usize::from(block.index()))?;
         let ports = entry.get_or_insert_with(|| {
             Box::new(BlockPorts {
@@ -75,7 +75,7 @@ impl PortHolders {
 
     /// Frees `port`, and returns its block and previous holder.
     pub(super) fn take(&mut self, port: u16) -> Option<(PortBlock, PortHolder)> {
-        let (block, offset) = PortBlock::containing(port)?;
+        let (block, offset) = PortBlock::storing(port);
         let entry = self.0.get_mut(usize::from(block.index()))?;
         let ports = entry.as_deref_mut()?;
         let holder = ports.holders.get_mut(usize::from(offset))?.take()?;

@@ -2,6 +2,8 @@
 
 use types::Protocol;
 
+use crate::port_block::PortBlock;
+
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum PortSpaceKind {
     Tcp,
@@ -20,6 +22,14 @@ impl PortSpaceKind {
             Protocol::UDP => Some(Self::Udp),
             Protocol::ICMP | Protocol::ICMPV6 => Some(Self::Icmp),
             Protocol(_) => None,
+        }
+    }
+
+    /// Whether a session can keep `port`. The router's own echo requests use the identifiers below 1024.
+    pub(crate) const fn is_keepable(self, port: u16) -> bool {
+        match self {
+            Self::Tcp | Self::Udp => port != 0,
+            Self::Icmp => port >= PortBlock::FIRST_PORT,
         }
     }
 

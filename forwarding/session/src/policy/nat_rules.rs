@@ -8,6 +8,7 @@ use ipnet::IpNet;
 use prefix_trie::joint::JointPrefixMap;
 use types::{Giid, Name};
 
+use super::ranges::RangeSet;
 use super::tenants::tenant_specificity;
 
 /// A pool of source NAT addresses, selected by tenant.
@@ -19,7 +20,7 @@ pub struct NatPool(pub Vec<PoolEntry>);
 pub struct PoolEntry {
     /// The NAT addresses.
     pub prefix: IpNet,
-    /// Whether source ports are allocated from port blocks. Otherwise a session keeps its source port where possible.
+    /// Whether mappings are endpoint-independent, with port blocks for ports that cannot be kept.
     pub is_dynamic: bool,
     /// The tenants that use this entry. If empty, it serves the tenants that no other entry names.
     pub tenants: Vec<Name>,
@@ -51,6 +52,8 @@ pub struct InterfaceRules {
     pub gateways: Vec<IpAddr>,
     /// Whether the interface is one of several uplinks, so that replies of untranslated sessions use `gateways` too.
     pub is_multi_wan: bool,
+    /// The protocols and ports of the interface's host services, as transport keys. Source NAT avoids them.
+    pub service_ports: RangeSet,
 }
 
 /// The NAT rules of all interfaces, indexed for lookup.

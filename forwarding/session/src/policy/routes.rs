@@ -1,8 +1,10 @@
 //! The service-routes of one service, and the choice among their paths.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
+use ipnet::Ipv4Net;
 use types::digest::splitmix64;
 use types::{Endpoint, FlowKey, Giid, Hop, Name};
 
@@ -44,6 +46,8 @@ pub struct NextHop {
     pub interface: Giid,
     /// The IPv4 gateway; `None` if destinations are on link.
     pub gateway_v4: Option<Ipv4Addr>,
+    /// The routes of the interface's DHCP lease, which take precedence over `gateway_v4`. `None` means on link.
+    pub leased_routes: BTreeMap<Ipv4Net, Option<Ipv4Addr>>,
     /// The IPv6 gateway; `None` if destinations are on link.
     pub gateway_v6: Option<Ipv6Addr>,
     /// A source NAT pool that overrides the interface's source NAT.
@@ -73,7 +77,12 @@ impl NextHop {
     /// The neighbour to which packets for `destination` are sent: the gateway of its family, or the destination itself.
     pub fn neighbor(&self, destination: IpAddr) -> IpAddr {
         match destination {
-            IpAddr::V4(_) => self.gateway_v4.map_or(destination, IpAddr::V4),
+            IpAddr::V4(ip) => {
+                let matching = self.leased_routes.iter().filter(|(it, _)| it.contains(&ip));
+                let longest = matching.max_by_key(|(it, _)| it.prefix_len());
+                let gateway = longest.map_or(self.gateway_v4, |(_, gateway)| *gateway);
+                gateway.map_or(destination, IpAddr::V4)
+            }
             IpAddr::V6(_) => self.gateway_v6.map_or(destination, IpAddr::V6),
         }
     }

@@ -4,7 +4,7 @@
 //! in the order in which they are to be tried. Single ports are indexed, so a
 //! lookup is one longest match, one search and a walk over the port ranges.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipnet::IpNet;
@@ -48,6 +48,8 @@ pub(crate) struct Services {
     entries: Vec<Service>,
     prefixes: JointPrefixMap<IpNet, PrefixCandidates>,
     has_port_forwards: bool,
+    /// The single public ports that port forwards translate to each target with a `port-target`.
+    public_ports: BTreeMap<Endpoint, BTreeSet<u16>>,
 }
 
 /// The services that can match one destination prefix, each with its position in the order of precedence.
@@ -106,8 +108,10 @@ impl Services {
             lists.reverse();
             prefixes.insert(prefix, lists.into_iter().flatten().cloned().collect());
         }
+        let public_ports = public_ports_by_target(&inputs);
         let services: Vec<_> = inputs.into_iter().map(compile_service).collect();
         Self {
+            public_ports,
             has_port_forwards: services.iter().any(Service::is_port_forward),
             entries: services,
             prefixes,
@@ -166,6 +170,32 @@ impl Services {
         service.is_port_forward().then_some(width)
     }
 
+    pub(crate) fn forwarded_port(
+        &self,
+        protocol: Protocol,
+        target: Endpoint,
+        public: IpAddr,
+    ) -> Option<u16> {
+        if !self.has_port_forwards || !matches!(protocol, Protocol::TCP | Protocol::UDP) {
+            return None;
+        }
+        let leads_to_target = |port: &u16| {
+            // A service for all destinations redirects outbound traffic, and publishes no port.
+            let found = self.find(public, protocol, *port);
+            let found = found.filter(|it| it.prefix_len > 0);
+            let Some(Route::ServiceRoutes(set)) = found.map(|it| &it.service.route) else {
+                return false;
+            };
+            let mut forwards = set.routes.iter().filter(|it| it.target.is_some());
+            forwards
+                .any(|it| it.translate_destination(Endpoint::new(public, *port)) == Some(target))
+        };
+        let others = self.public_ports.get(&target).into_iter().flatten();
+        core::iter::once(target.port)
+            .chain(others.copied())
+            .find(leads_to_target)
+    }
+
     fn best_candidate(
         &self,
         destination: IpAddr,
@@ -205,6 +235,28 @@ fn candidates_by_prefix(inputs: &[ServiceInput]) -> JointPrefixMap<IpNet, Vec<Se
         });
     }
     own
+}
+
+fn public_ports_by_target(inputs: &[ServiceInput]) -> BTreeMap<Endpoint, BTreeSet<u16>> {
+    let mut all = BTreeMap::<_, BTreeSet<_>>::new();
+    for input in inputs {
+        let Route::ServiceRoutes(set) = &input.route else {
+            continue;
+        };
+        for (ip, port) in set
+            .routes
+            .iter()
+            .filter_map(|it| it.target.zip(it.target_port))
+        {
+            let single = input
+                .transports
+                .iter()
+                .filter(|it| it.port_range_width() == 0);
+            let ports = all.entry(Endpoint::new(ip, port)).or_default();
+            ports.extend(single.map(|it| *it.ports.start()));
+        }
+    }
+    all
 }
 
 fn compile_service(input: ServiceInput) -> Service {

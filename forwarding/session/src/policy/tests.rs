@@ -275,6 +275,7 @@ fn verdict_has_the_nat_route_and_enforcement_of_its_service() {
     let hop = NextHop {
         interface: Giid(2),
         gateway_v4: Some(gateway),
+        leased_routes: std::collections::BTreeMap::new(),
         gateway_v6: None,
         pool: None,
     };

@@ -40,6 +40,8 @@ pub enum InitiatorSide {
     /// The initiator is beyond an uplink, where source addresses are unlimited and may be forged. It never evicts an
     /// established session.
     External,
+    /// The initiator is a service of the router. It works for all hosts, so it may evict however many sessions it has.
+    Router,
 }
 
 /// The sessions that an eviction search may choose, besides closed TCP connections.
@@ -94,9 +96,12 @@ impl SessionTable {
             && !self.is_heavy_host(key.src.ip)
             && self.len() <= self.max_sessions();
         let searches: &[VictimClass] = match (may_preempt, opener) {
+            (false, InitiatorSide::Router) => &[VictimClass::HeavyHost],
             (false, _) => &[VictimClass::Closed],
             (true, InitiatorSide::External) => &[VictimClass::Unanswered],
-            (true, InitiatorSide::Internal) => &[VictimClass::Unanswered, VictimClass::HeavyHost],
+            (true, InitiatorSide::Internal | InitiatorSide::Router) => {
+                &[VictimClass::Unanswered, VictimClass::HeavyHost]
+            }
         };
         let find = |class: &VictimClass| self.search_for_victim(*class, key, shortage, now);
         searches.iter().find_map(find)

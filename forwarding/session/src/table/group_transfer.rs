@@ -21,12 +21,13 @@ const PACKET_COST_BYTES: u64 = 256;
 const MIN_COST_RATIO: u64 = 2;
 
 impl SessionTable {
-    /// Offers the session to `group` if that would unload the HA links. Call this after counting a packet relayed by
+    /// Offers the session to `group` if that would unload the HA links. Call this after counting `added` packets from
     /// that group's node. `peer_can_send` is whether that node can use an interface, and `offloaded` gives the fast
     /// path's traffic in a direction.
     pub fn offer_transfer_if_cheaper(
         &mut self,
         hit: SessionMatch,
+        added: u64,
         group: GroupId,
         peer_can_send: impl FnOnce(Giid) -> bool,
         offloaded: impl FnOnce(&super::Session, Direction) -> TrafficCounts,
@@ -36,7 +37,7 @@ impl SessionTable {
         };
         let crossed = session.traffic_counts(hit.direction);
         let is_known = session.epoch_and_version().0 != Epoch::NONE && session.is_offloadable();
-        if !(crossed.packets.is_multiple_of(CHECK_INTERVAL_PACKETS) && is_known) {
+        if !(crossed.packets % CHECK_INTERVAL_PACKETS < added && is_known) {
             return;
         }
         // A session that moves back returns to a node that has forwarded it before.

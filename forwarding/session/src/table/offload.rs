@@ -74,13 +74,14 @@ pub struct OffloadUsage {
 
 impl SessionTable {
     /// Decides whether to offload the direction of `hit` to the fast path now, and if so marks it as offloaded. Call
-    /// this after counting a packet; the caller evicts the previous entry first.
+    /// this after counting a frame of `added` packets; the caller evicts the previous entry first.
     ///
     /// While packets of an offloaded flow still arrive, `is_installed` occasionally checks whether its entry is present
     /// and correct. Replacing a correct entry would send more packets here, which would cause the next replacement.
     pub fn try_mark_offloaded(
         &mut self,
         hit: SessionMatch,
+        added: u64,
         generation: u16,
         is_installed: impl FnOnce(&Session) -> bool,
     ) -> bool {
@@ -89,14 +90,15 @@ impl SessionTable {
         };
         let packets = session.traffic_counts(hit.direction).packets;
         let known = session.offloaded.for_direction(hit.direction) == generation_tag(generation);
-        let again = packets.is_power_of_two() || packets.is_multiple_of(RECHECK_INTERVAL_PACKETS);
+        // A merged frame may jump over a power of two or a multiple of the interval.
+        let is_recheck = packets % RECHECK_INTERVAL_PACKETS < added;
+        let has_doubled = packets.checked_ilog2() != packets.saturating_sub(added).checked_ilog2();
+        let again = has_doubled || is_recheck;
         let due = packets >= MIN_PACKETS_TO_OFFLOAD && (!known || again);
         // Most half-closed connections end at once. One that continues returns to the fast path.
         let state = session.connection_state();
         let is_half_closed = matches!(state, (Some(types::TcpState::FinWait(_)), true));
-        let continues = is_half_closed
-            && packets.is_multiple_of(RECHECK_INTERVAL_PACKETS)
-            && session.needs_only_rewrite();
+        let continues = is_half_closed && is_recheck && session.needs_only_rewrite();
         let offloads =
             due && (session.is_offloadable() || continues) && !(known && is_installed(session));
         if offloads {

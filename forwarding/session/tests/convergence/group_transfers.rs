@@ -70,8 +70,13 @@ fn send_relayed_burst(node: &mut SimulatedNode, from: GroupId) {
     let hit = node.table.lookup(&forward_key(0)).unwrap();
     for _ in 0..1_024 {
         node.table.record_packet(hit, None, 1_400, NOW);
-        node.table
-            .offer_transfer_if_cheaper(hit, from, |_| true, |_, _| TrafficCounts::default());
+        node.table.offer_transfer_if_cheaper(
+            hit,
+            1,
+            from,
+            |_| true,
+            |_, _| TrafficCounts::default(),
+        );
     }
 }
 

@@ -25,7 +25,7 @@ pub(super) const INHERITED_SYSCTLS: [Setting; 3] = [
 /// The sysctl that stops the kernel from answering any ARP request on a device.
 pub(super) const NO_ARP: Setting = Setting::Sysctl("ipv4", "arp_ignore", "8");
 /// The settings that every data-plane device needs in addition to `INHERITED_SYSCTLS`.
-pub(super) const BASE_SETTINGS: [Setting; 7] = [
+pub(super) const BASE_SETTINGS: [Setting; 8] = [
     NO_ARP,
     // The kernel sees received frames too, and would deliver those for its own addresses without any access policy.
     Setting::Sysctl("ipv4", "rp_filter", "1"),
@@ -34,6 +34,8 @@ pub(super) const BASE_SETTINGS: [Setting; 7] = [
     Setting::Sysctl("ipv6", "accept_ra", "0"),
     // Frames that LRO has merged cannot be segmented again.
     Setting::Feature("rx-lro"),
+    // In this form of GRO each packet keeps its own headers, which the TC program cannot rewrite.
+    Setting::Feature("rx-gro-list"),
     // Otherwise i40e drops the peer's advertisements, whose source is the virtual MAC address.
     Setting::PrivateFlag("disable-source-pruning"),
 ];

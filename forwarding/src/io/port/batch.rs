@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use types::VlanId;
+use types::{TrafficCounts, VlanId};
 use wire::vlan;
 
 use super::{BATCH_SIZE, FlushReport, Offload, VnetHeader};
@@ -103,7 +103,8 @@ impl RxBatch {
         let end = start + received.max(VnetHeader::LEN);
         let slot = self.storage.get_mut(start..end);
         if let Some((header, frame)) = slot.and_then(|slot| slot.split_first_chunk_mut()) {
-            let offload = VnetHeader::from_bytes(*header).finish_inner_checksum(frame);
+            let header = VnetHeader::from_bytes(*header).with_transport_offset(frame);
+            let offload = header.finish_inner_checksum(frame);
             self.frames.push(FrameSlot {
                 start: start + VnetHeader::LEN,
                 len: frame.len(),
@@ -186,12 +187,21 @@ impl TxQueue {
         ranges.filter_map(|(start, end)| self.arena.get(start..end))
     }
 
+    /// The packets and bytes on the wire of up to `count` frames, starting at index `from`.
+    pub(super) fn wire_counts(&self, from: usize, count: usize) -> TrafficCounts {
+        let mut total = TrafficCounts::default();
+        let frames = self.frames(from).take(count);
+        for (header, frame) in frames.filter_map(<[u8]>::split_first_chunk) {
+            total.add(VnetHeader::from_bytes(*header).offload().wire_counts(frame));
+        }
+        total
+    }
+
     /// Counts `count` frames, starting at index `from`, as sent.
     pub(super) fn record_sent(&mut self, from: usize, count: usize) {
-        let sent = self.frames(from).take(count);
-        let bytes: usize = sent.map(|frame| frame.len() - VnetHeader::LEN).sum();
-        self.report.packets += count as u64;
-        self.report.bytes += bytes as u64;
+        let sent = self.wire_counts(from, count);
+        self.report.packets += sent.packets;
+        self.report.bytes += sent.bytes;
     }
 
     /// Removes the frames, but keeps the allocation and the report.

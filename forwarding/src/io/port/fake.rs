@@ -124,7 +124,7 @@ impl FakePort {
         }
         drop(ends);
         self.queue.record_sent(0, taken);
-        self.queue.report.refused += (self.queue.len() - taken) as u64;
+        self.queue.report.refused += self.queue.wire_counts(taken, usize::MAX).packets;
         self.queue.clear();
     }
 }

@@ -19,7 +19,7 @@ mod vnet;
 use std::io;
 use std::os::fd::BorrowedFd;
 
-use types::MacAddr;
+use types::{MacAddr, TrafficCounts};
 use xdp::Receiver;
 
 pub use crate::model::plan::PortKind;
@@ -48,16 +48,27 @@ pub enum Offload {
     Segments(Segments),
 }
 
-/// The transmit results of a flush.
+impl Offload {
+    /// The packets that `frame` is on the wire, and their bytes with Ethernet headers.
+    #[inline]
+    pub fn wire_counts(self, frame: &[u8]) -> TrafficCounts {
+        match self {
+            Self::None | Self::ChecksumMissing => TrafficCounts::single_packet(frame.len()),
+            Self::Segments(segments) => segments.wire_counts(frame),
+        }
+    }
+}
+
+/// The transmit results of a flush. A merged frame counts as the packets on the wire.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct FlushReport {
-    /// Frames that the device accepted.
+    /// Packets that the device accepted.
     pub packets: u64,
     /// Bytes that the device accepted.
     pub bytes: u64,
-    /// Frames the transmit queue refused.
+    /// Packets that the transmit queue refused.
     pub refused: u64,
-    /// Frames dropped because the device is down.
+    /// Packets dropped because the device is down.
     pub down: u64,
 }
 

@@ -72,10 +72,11 @@ impl PnetPort {
             let Some(frame) = self.queue.frames(number).next() else {
                 break;
             };
+            let packets = self.queue.wire_counts(number, 1).packets;
             match self.sender.send_to(frame, None) {
                 Some(Ok(())) => self.queue.record_sent(number, 1),
-                Some(Err(error)) if is_device_down(&error) => self.queue.report.down += 1,
-                Some(Err(_)) | None => self.queue.report.refused += 1,
+                Some(Err(error)) if is_device_down(&error) => self.queue.report.down += packets,
+                Some(Err(_)) | None => self.queue.report.refused += packets,
             }
         }
         self.queue.clear();

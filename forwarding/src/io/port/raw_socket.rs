@@ -56,12 +56,12 @@ impl RawSocket {
                 }
                 Err(error) if error.raw_os_error() == Some(libc::EINTR) => {}
                 Err(error) if is_device_down(&error) => {
-                    self.queue.report.down += (self.queue.len() - done) as u64;
+                    self.queue.report.down += self.queue.wire_counts(done, usize::MAX).packets;
                     break;
                 }
                 // The first frame of the rest was refused; the others may still pass.
                 Err(_) => {
-                    self.queue.report.refused += 1;
+                    self.queue.report.refused += self.queue.wire_counts(done, 1).packets;
                     done += 1;
                 }
             }

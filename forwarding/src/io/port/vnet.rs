@@ -5,12 +5,19 @@
 //! marks these, so that a large frame can be forwarded whole; the kernel segments it if the egress device requires
 //! that. Fields are in host byte order.
 
+use types::{Protocol, TrafficCounts};
+use wire::packet::{Frame, parse};
+
 use super::Offload;
 
 /// Flag: the checksum field covers the pseudo-header only.
 const NEEDS_CSUM: u8 = 1;
 /// The `gso_type` of a frame that needs no segmentation.
 const GSO_NONE: u8 = 0;
+/// The `gso_type` of merged UDP datagrams.
+const GSO_UDP_L4: u8 = 5;
+const TCP_CHECKSUM_OFFSET: u16 = 16;
+const UDP_CHECKSUM_OFFSET: u16 = 6;
 
 /// The kernel's `virtio_net_hdr`, which precedes each frame and describes its pending offloads.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -31,6 +38,24 @@ impl Segments {
     /// Payload bytes of each segment but the last.
     pub const fn size(self) -> u16 {
         self.0.segment_size
+    }
+
+    /// The packets that the merged `frame` is on the wire, and their bytes. Each repeats all headers.
+    pub(super) fn wire_counts(self, frame: &[u8]) -> TrafficCounts {
+        let start = usize::from(self.0.checksum_start);
+        let transport = if self.0.checksum_offset == TCP_CHECKSUM_OFFSET {
+            let header = frame.get(start..).and_then(wire::tcp::Header::parse);
+            header.map_or(frame.len(), |it| it.header_len)
+        } else {
+            wire::udp::HEADER_LEN
+        };
+        let headers = start + transport;
+        let data = frame.len().saturating_sub(headers);
+        let packets = data.div_ceil(usize::from(self.size()).max(1)).max(1);
+        TrafficCounts {
+            packets: packets as u64,
+            bytes: (frame.len() + (packets - 1) * headers) as u64,
+        }
     }
 
     /// These GSO parameters, with their offsets adjusted for an inserted VLAN tag.
@@ -127,6 +152,27 @@ impl VnetHeader {
         }
     }
 
+    /// Adds the position of the transport header to the header of a merged `frame`. The kernel omits it if a device
+    /// merged the packets and reported their checksums as valid.
+    pub(super) fn with_transport_offset(self, frame: &[u8]) -> Self {
+        if self.gso_type == GSO_NONE || self.flags & NEEDS_CSUM != 0 {
+            return self;
+        }
+        let (protocol, checksum_offset) = if self.gso_type == GSO_UDP_L4 {
+            (Protocol::UDP, UDP_CHECKSUM_OFFSET)
+        } else {
+            (Protocol::TCP, TCP_CHECKSUM_OFFSET)
+        };
+        match parse(frame) {
+            Ok(Frame::Ip(ip)) if ip.protocol == protocol => Self {
+                checksum_start: u16::try_from(ip.layout.l4).unwrap_or_default(),
+                checksum_offset,
+                ..self
+            },
+            Ok(_) | Err(_) => self,
+        }
+    }
+
     /// Completes a missing checksum inside a tunnel, which the pipeline would not find. Returns the remaining offload
     /// work.
     pub(super) fn finish_inner_checksum(self, frame: &mut [u8]) -> Offload {
@@ -187,6 +233,24 @@ mod tests {
             let bytes = VnetHeader::encode_for_peer(offload);
             assert_eq!(VnetHeader::decode_from_peer(bytes).offload(), offload);
         }
+    }
+
+    #[test]
+    fn merged_frame_with_valid_checksums_gets_its_transport_offset() {
+        let mut frame = vec![0; 14 + 40 + 32 + 2_500];
+        frame[12..21].copy_from_slice(&[0x86, 0xdd, 0x60, 0, 0, 0, 0x09, 0xe4, 6]);
+        frame[54 + 12] = 0x80;
+        let header = VnetHeader {
+            flags: 2,
+            gso_type: 4,
+            segment_size: 1_000,
+            ..VnetHeader::default()
+        };
+        let counts = header
+            .with_transport_offset(&frame)
+            .offload()
+            .wire_counts(&frame);
+        assert_eq!((counts.packets, counts.bytes), (3, 3 * 86 + 2_500));
     }
 
     #[test]

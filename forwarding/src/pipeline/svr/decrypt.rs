@@ -14,7 +14,6 @@ use wire::packet::parse;
 use wire::svr::PORT;
 use wire::{Frame, Payload, build, ethernet, rewrite};
 
-use super::encapsulate::segment_size;
 use super::encrypt::clamp_mss;
 use crate::io::port::Offload;
 use crate::neighbors::table::NeighborKey;
@@ -61,18 +60,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         let (_, payload) = packet.ip.split_l4(packet.frame);
         let payload = payload.get(data).ok_or(DropReason::Malformed)?;
-        let mut buffer = std::mem::take(&mut self.state.svr.plain_frame_buffer);
-        let mut last = None;
-        // Receive offload may have merged several datagrams. The caller counts the last one's drop.
-        for sealed in payload.chunks(segment_size(packet, payload)) {
-            if let Some(Err(reason)) =
-                last.replace(self.decrypt(packet, &target, sealed, &mut buffer))
-            {
-                self.env.counters.drops.count(reason);
-            }
+        if payload.is_empty() {
+            return Err(DropReason::PayloadForged);
         }
+        let mut buffer = std::mem::take(&mut self.state.svr.plain_frame_buffer);
+        let result = self.decrypt(packet, &target, payload, &mut buffer);
         self.state.svr.plain_frame_buffer = buffer;
-        last.unwrap_or(Err(DropReason::PayloadForged))
+        result
     }
 
     fn decrypt(
@@ -164,7 +158,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         build::icmp_error_allowed(packet.frame, &packet.ip).ok()?;
         let egress = self.env.topology.by_giid(to.hop.interface)?;
         let source = egress.source_for(to.egress_key.dst.ip)?.ip;
-        self.state.may_send_icmp_error(self.env).then_some(())?;
+        self.may_send_icmp_error(packet).then_some(())?;
         let mut error = Vec::new();
         build::icmp_error(&mut error, packet.frame, &packet.ip, cause, source).ok()?;
         self.encrypt_local_frame(to.hit.slot, &error).ok()

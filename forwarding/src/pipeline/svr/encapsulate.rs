@@ -103,7 +103,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         egress: Option<PortIndex>,
     ) -> Outcome {
         self.record_packet(packet, hit, segment);
-        self.env.counters.forwarded.add(1);
+        self.env.counters.forwarded.add(packet.volume().packets);
         self.report_first_packet(packet.ingress);
         if let Some(egress) = egress {
             self.report_first_packet(egress);

@@ -5,7 +5,6 @@ use types::Instant;
 use super::{EventOrigin, NeighborActor};
 use crate::io::port::Offload;
 use crate::model::routing::ProbeTarget;
-use crate::model::scope::is_link_local_v6;
 use crate::neighbors::path_probes::PROBE_ECHO_ID;
 
 impl NeighborActor {
@@ -44,10 +43,7 @@ impl NeighborActor {
         sequence: u16,
     ) -> Option<()> {
         let interface = self.topology.by_giid(hop.interface)?;
-        // Behind a link-local gateway, the source must still be routable.
-        let is_link_local = is_link_local_v6(hop.neighbor);
-        let peer = if is_link_local { address } else { hop.neighbor };
-        let source = interface.source_for(peer)?.ip;
+        let source = interface.source_via(hop.neighbor, address)?.ip;
         let from = (interface.forwarding_mac(address), source);
         let to = (
             self.neighbor_cache.lookup(hop.interface, hop.neighbor)?,

@@ -4,6 +4,7 @@
 //! 198.51.100.0/24 belongs to this node alone, and has an MTU of 1000.
 
 pub(crate) mod frames;
+pub(crate) mod ordered_nat;
 mod out;
 pub(crate) mod plan;
 pub(crate) mod rules;

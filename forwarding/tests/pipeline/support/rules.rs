@@ -59,6 +59,7 @@ pub(crate) fn uplink_route(gateway: &str, priority: u32, weight: u16) -> Service
     let hop = NextHop {
         interface: Giid(if gateway == SERVER { 2 } else { 3 }),
         gateway_v4: gateway.parse().ok(),
+        leased_routes: std::collections::BTreeMap::new(),
         gateway_v6: None,
         pool: None,
     };

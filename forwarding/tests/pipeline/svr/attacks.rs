@@ -319,13 +319,6 @@ fn nat_mapping_on_the_hello_port_does_not_capture_hellos() {
         has_nat: false,
         ..SiteSettings::default()
     });
-    let own = super::sites::BRANCH_IP.parse().unwrap();
-    world
-        .branch
-        .shared
-        .nat
-        .lock()
-        .grant_block(own, nat::PortBlock::containing(1_280).unwrap().0);
     let frame = crate::support::from_client(super::sites::HUB_IP).udp(1_280, 1_280, b"mine");
     world.branch.receive(crate::support::LAN, frame).unwrap();
     assert_eq!(flow_key_of(&world.branch.only_sent().1).src.port, 1_280);

@@ -302,15 +302,8 @@ fn nat_sessions_to_the_peers_address_are_not_mistaken_for_svr_sessions() {
     let mut plan = world.sites.branch_plan(1);
     plan.peers = std::sync::Arc::clone(&world.branch.topology.plan.peers);
     world.branch.reconfigure(plan);
-    let (high, _) = nat::PortBlock::containing(20_000).unwrap();
-    let mut ports = world.branch.shared.nat.lock();
-    ports.revoke_block(
-        super::sites::BRANCH_IP.parse().unwrap(),
-        nat::PortBlock::new(1).unwrap(),
-    );
-    ports.grant_block(super::sites::BRANCH_IP.parse().unwrap(), high);
-    drop(ports);
-    for port in 5_000..5_040 {
+    // These source ports are in the range of waypoint ports.
+    for port in 20_000..20_040 {
         world
             .branch
             .receive(

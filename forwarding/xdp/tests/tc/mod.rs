@@ -50,6 +50,70 @@ fn offload_tcp_flow(
     (header.as_flattened().try_into().unwrap(), frame, egress_key)
 }
 
+/// Evicts the flow of `frame`, and returns its packets and bytes.
+fn take_usage(bench: &mut FastPathBench, frame: &[u8]) -> (u64, u64) {
+    let key = match parse(frame).unwrap() {
+        Frame::Ip(ip) => ip.flow_key(),
+        Frame::Arp(_) => None,
+    };
+    let usage = bench.flows.take(&[(bench.device, key.unwrap())])[0];
+    (usage.packets, usage.bytes)
+}
+
+/// A TAP device cannot mark a frame as a tunnel, but the program does not see that mark either.
+#[test]
+fn merged_udp_is_measured_with_the_headers_of_a_tunnel_inside() {
+    let mut bench = FastPathBench::with_attach_mode(AttachMode::Tc);
+    let inner = PacketSpec {
+        transport: Transport::Tcp {
+            seq: 1,
+            ack: 2,
+            flags: 0x10,
+            options: vec![1; 12],
+        },
+        data: vec![0; 4_000],
+        ..sample_udp_packet()
+    };
+    let vxlan = [&[0; 8], &inner.frame()[..]].concat();
+    for (data, size, expected) in [
+        (vec![0; 4_000], 1_472, (3, 3 * 28 + 4_000)),
+        (vxlan.clone(), 1_398, (3, 3 * 102 + 4_000)),
+        (vxlan, 1_399, (0, 0)),
+    ] {
+        let spec = PacketSpec {
+            data,
+            ..sample_udp_packet()
+        };
+        let (mut frame, key) = (spec.frame(), spec.key());
+        bench.install_flow(&bench.make_flow(&frame, key, key));
+        partial::set_partial_checksum(&mut frame);
+        let header = [u16::from_ne_bytes([1, 5]), 42, size, 34, 6].map(u16::to_ne_bytes);
+        let tap = bench.tap.as_ref().unwrap();
+        let (_, received) = tap.inject(header.as_flattened().try_into().unwrap(), &frame);
+        assert_eq!(received, usize::from(expected.0 == 0));
+        assert_eq!(take_usage(&mut bench, &frame), expected);
+    }
+    let traffic = bench.program.interfaces.traffic(bench.device).unwrap();
+    let bytes = 3 * (42 + 116) + 8_000;
+    assert_eq!((traffic.rx_packets, traffic.rx_bytes), (6, bytes));
+    assert_eq!((traffic.tx_packets, traffic.tx_bytes), (6, bytes));
+}
+
+#[test]
+fn shaper_below_a_multiqueue_root_is_found() {
+    let _namespace = FastPathBench::with_attach_mode(AttachMode::Tc);
+    let run = |line: &str| {
+        let status = std::process::Command::new("sh").args(["-c", line]).status();
+        assert!(status.unwrap().success(), "{line}");
+    };
+    let has_shaper = |name| xdp::has_shaper(nix::net::if_::if_nametoindex(name).unwrap()).unwrap();
+    run("ip link add many numtxqueues 4 type veth peer name other && ip link set many up");
+    run("tc qdisc add dev many root handle 1: mq");
+    assert!(!has_shaper("many"));
+    run("tc qdisc add dev many parent 1:3 tbf rate 1mbit burst 10kb limit 10kb");
+    assert!(has_shaper("many") && !has_shaper("other"));
+}
+
 #[test]
 fn tc_keeps_checksum_offload_and_gso_correct_after_nat() {
     let mut bench = FastPathBench::with_attach_mode(AttachMode::Tc);
@@ -63,6 +127,8 @@ fn tc_keeps_checksum_offload_and_gso_correct_after_nat() {
             let (offloads, frame, egress_key) = offload_tcp_flow(&mut bench, addresses, &data, mss);
             let (sent, received) = bench.tap.as_ref().unwrap().inject(offloads, &frame);
             assert_eq!((sent.len(), received), (segments, 0));
+            let bytes = sent.iter().map(|it| it.len() as u64 - 18).sum();
+            assert_eq!(take_usage(&mut bench, &frame), (segments as u64, bytes));
             let mut arrived = Vec::new();
             for segment in sent {
                 let untagged = [&segment[..12], &segment[16..]].concat();

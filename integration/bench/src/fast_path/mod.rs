@@ -9,6 +9,7 @@ mod check;
 mod conntrackd;
 pub(super) mod datagram;
 mod delay;
+pub(super) mod dns;
 pub(super) mod firewall;
 mod first_packets;
 pub(super) mod gateway;

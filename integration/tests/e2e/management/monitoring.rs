@@ -123,7 +123,9 @@ fn check_metrics_match_the_registry(pair: &Pair, side: Side) -> Result<()> {
     let of_peers = [
         MetricFamily::Metadata,
         MetricFamily::SessionRecovery,
+        MetricFamily::DhcpServer,
         MetricFamily::PeerPaths,
+        MetricFamily::DhcpClient,
     ];
     for family in MetricFamily::ALL
         .into_iter()

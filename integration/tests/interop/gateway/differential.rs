@@ -4,6 +4,7 @@
 //! per round. Translated ports are the router's choice; only their consistency is compared.
 
 mod flow;
+mod trains;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -23,16 +24,16 @@ use crate::TANDEM_BINARY;
 pub(crate) const CASES: &[Case] = &[
     Case::new(
         "forwarding_matches_linux_conntrack_with_the_fast_path",
-        |sandbox| compare_with_linux(sandbox, "auto", 1),
+        |sandbox| compare_with_linux(sandbox, "auto", 1, true),
     )
     .exclusive(),
     Case::new("forwarding_matches_linux_conntrack_with_xdp", |sandbox| {
-        compare_with_linux(sandbox, "xdp", 9)
+        compare_with_linux(sandbox, "xdp", 9, false)
     })
     .exclusive(),
     Case::new(
         "forwarding_matches_linux_conntrack_without_the_fast_path",
-        |sandbox| compare_with_linux(sandbox, "off", 2),
+        |sandbox| compare_with_linux(sandbox, "off", 2, true),
     )
     .exclusive(),
     Case::new(
@@ -40,7 +41,7 @@ pub(crate) const CASES: &[Case] = &[
         |sandbox| {
             (3..9)
                 .zip(["tc", "xdp", "off"].repeat(2))
-                .try_for_each(|(seed, mode)| compare_with_linux(sandbox, mode, seed))
+                .try_for_each(|(seed, mode)| compare_with_linux(sandbox, mode, seed, seed > 5))
         },
     )
     .slow()
@@ -51,24 +52,11 @@ const FLOW_COUNT: u8 = 100;
 /// A round of packets is complete when nothing has arrived for this long.
 const ROUND_IDLE_TIME: Duration = Duration::from_millis(60);
 
-fn compare_with_linux(sandbox: &Sandbox, fast_path: &str, seed: u64) -> Result<()> {
+/// With `has_gro`, the routers' ports merge packets, and trains of packets that GRO can merge follow the flows.
+fn compare_with_linux(sandbox: &Sandbox, fast_path: &str, seed: u64, has_gro: bool) -> Result<()> {
     let linux = linux_router()?;
     let mut reference = FlowHosts::new(&linux, seed)?;
-    let edit = |name: &str, text: &str| {
-        let mut text = with_fast_path(fast_path, name, text);
-        for node in ["a", "b"].into_iter().filter(|_| name == "site.conf") {
-            for setting in ["mode manual", "count 3"] {
-                text.extend([
-                    "config authority router pair node ",
-                    node,
-                    " session-processor-",
-                    setting,
-                    "\n",
-                ]);
-            }
-        }
-        text
-    };
+    let edit = |name: &str, text: &str| edit_file(fast_path, name, text);
     let (mut pair, mut active) = Pair::start_all(
         sandbox,
         TANDEM_BINARY,
@@ -78,6 +66,10 @@ fn compare_with_linux(sandbox: &Sandbox, fast_path: &str, seed: u64) -> Result<(
         },
     )?;
     pair.network.enable_xdp_redirect()?;
+    if has_gro {
+        trains::enable_gro(&linux)?;
+        trains::enable_gro(&pair.network)?;
+    }
     let mut hosts = FlowHosts::new(&pair.network, seed)?;
     for round in 0..PACKETS_PER_FLOW {
         if round == PACKETS_PER_FLOW / 2 {
@@ -106,7 +98,23 @@ fn compare_with_linux(sandbox: &Sandbox, fast_path: &str, seed: u64) -> Result<(
             pair.run_cli(active, &["show", "drops"])?.text
         );
     }
+    if has_gro {
+        trains::check_trains(&linux, Side::A).context("through Linux")?;
+        trains::check_trains(&pair.network, active).context("through Tandem")?;
+    }
     Ok(())
+}
+
+/// Returns the member file `name` with the `fast_path` level and three session processors.
+fn edit_file(fast_path: &str, name: &str, text: &str) -> String {
+    let mut text = with_fast_path(fast_path, name, text);
+    for node in ["a", "b"].into_iter().filter(|_| name == "site.conf") {
+        for setting in ["mode manual", "count 3"] {
+            let prefix = "config authority router pair node ";
+            text.extend([prefix, node, " session-processor-", setting, "\n"]);
+        }
+    }
+    text
 }
 
 /// The lab network with node a as a Linux router that has the policy of the lab's configuration.

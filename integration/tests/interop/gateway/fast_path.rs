@@ -44,7 +44,7 @@ fn is_unprivileged(rows: &[Value]) -> bool {
 }
 
 /// The numbers of packets that a node has forwarded in the kernel and in user space.
-fn forwarded_packet_counts(pair: &Pair, side: Side) -> Result<(u64, u64)> {
+pub(super) fn forwarded_packet_counts(pair: &Pair, side: Side) -> Result<(u64, u64)> {
     let processors = pair.show_list(side, "system utilization session-processors", "processors")?;
     Ok((
         sum_field(&show_interfaces(pair, side)?, "fast_path_packets"),
@@ -54,7 +54,12 @@ fn forwarded_packet_counts(pair: &Pair, side: Side) -> Result<(u64, u64)> {
 
 /// Checks that the fast path `level` forwarded over 95 % of the packets since the counts `before`. A new connection's
 /// first packets precede its offload.
-fn expect_mostly_offloaded(pair: &Pair, side: Side, level: &str, before: (u64, u64)) -> Result<()> {
+pub(super) fn expect_mostly_offloaded(
+    pair: &Pair,
+    side: Side,
+    level: &str,
+    before: (u64, u64),
+) -> Result<()> {
     let rows = show_interfaces(pair, side)?;
     let after = forwarded_packet_counts(pair, side)?;
     let (fast, slow) = (after.0 - before.0, after.1 - before.1);
@@ -95,8 +100,22 @@ fn gso_frames_are_forwarded_by_the_tc_fast_path_across_a_failover(sandbox: &Sand
         }
         let rows = show_interfaces(pair, side)?;
         ensure!(
-            sum_field(&rows, "tx_bytes") > 3_000 * sum_field(&rows, "tx_packets"),
-            "frames were segmented: {rows:?}"
+            sum_field(&rows, "tx_bytes") <= 1_514 * sum_field(&rows, "tx_packets"),
+            "merged frames were counted as packets: {rows:?}"
+        );
+        // The kernel's counters of a veth count frames.
+        let links = run_on_host(&pair.network.node(side).host, "ip -json -stats link")?;
+        let sent: Vec<Value> = serde_json::from_str::<Vec<Value>>(&links)?
+            .iter()
+            .filter(|it| {
+                it.get("ifname")
+                    .is_some_and(|it| it == "lan0" || it == "wan0")
+            })
+            .filter_map(|it| it.pointer("/stats64/tx").cloned())
+            .collect();
+        ensure!(
+            sum_field(&sent, "bytes") > 3_000 * sum_field(&sent, "packets"),
+            "frames were segmented: {sent:?}"
         );
         expect_mostly_offloaded(pair, side, "tc", before)
     };

@@ -1,18 +1,21 @@
 //! Two service-routes with probes. The preferred uplink has no utility addresses, so only the active node can probe it.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::io::{ErrorKind, Read as _};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use integration::reply::string_field;
-use integration::sockets::{connect_tcp, listen_tcp, transfer_bulk};
+use integration::sockets::{
+    bind_udp, connect_tcp, listen_tcp, receive_datagram, transfer_bulk, udp_round_trip,
+};
 use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
-use lab::topology::pair_witness::CLIENT;
+use lab::topology::pair_witness::{CLIENT, WAN_ADDRESS};
 
 use super::run_on_host;
 use super::uplinks::{REMOTE_HOST, check_uplink_failover};
@@ -20,6 +23,7 @@ use super::uplinks::{REMOTE_HOST, check_uplink_failover};
 pub(crate) const CASES: &[Case] = &[
     case!(failed_uplink_probe_moves_traffic_to_the_backup_even_after_a_takeover),
     case!(unresponsive_gateway_stays_marked_down_after_a_takeover),
+    case!(open_flows_fail_back_from_a_metered_uplink_after_a_takeover),
 ];
 
 const SERVICE_ROUTES_CONFIG: &str = "\
@@ -41,6 +45,11 @@ const ICMP_PROBE_CONFIG: &str = "\
 router pair icmp-probe-profile far probe-address 198.19.0.9
 router pair service-route first reachability-detection probe far icmp-probe-profile far
 router pair service-route first reachability-detection hold-down 1
+";
+
+const FAILBACK_CONFIG: &str = "\
+router pair service-route second failback true
+router pair service-route second failback-delay 1
 ";
 
 fn start_multi_wan_pair(sandbox: &Sandbox, settings: &str) -> Result<(Pair, Side, Host)> {
@@ -123,6 +132,40 @@ fn failed_uplink_probe_moves_traffic_to_the_backup_even_after_a_takeover(
     connect_tcp(&pair.network.client, server.local_addr()?)?;
     inside.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
     transfer_bulk(&mut outside, &mut inside)
+}
+
+fn open_flows_fail_back_from_a_metered_uplink_after_a_takeover(sandbox: &Sandbox) -> Result<()> {
+    let settings = [SERVICE_ROUTES_CONFIG, ICMP_PROBE_CONFIG, FAILBACK_CONFIG].concat();
+    let (mut pair, active, second) = start_multi_wan_pair(sandbox, &settings)?;
+    run_on_host(&pair.network.server, "ip address del 198.19.0.9/32 dev lo")?;
+    wait::until("the standby to adopt the failure", || {
+        expect_preferred_path(&pair, active.other(), ["down", "probe-failed"]).map(Some)
+    })?;
+    let backup = Ipv4Addr::new(198, 51, 100, 1).into();
+    let client = bind_udp(&pair.network.client, CLIENT.into())?;
+    let metered = bind_udp(&second, REMOTE_HOST.into())?;
+    udp_round_trip(&client, &metered, 100, backup)?;
+    let listener = listen_tcp(&second, REMOTE_HOST.into())?;
+    let mut connection = connect_tcp(&pair.network.client, listener.local_addr()?)?;
+    let (mut accepted, _) = listener.accept()?;
+    accepted.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
+    pair.wait_for_replication(2)?;
+    check_takeover_on_backup(&mut pair, active, &second, "probe-failed")?;
+    udp_round_trip(&client, &metered, 100, backup)?;
+    transfer_bulk(&mut connection, &mut accepted)?;
+
+    let target = metered.local_addr()?;
+    let preferred = pair.network.server.run(|| UdpSocket::bind(target))??;
+    preferred.set_read_timeout(Some(Duration::from_millis(50)))?;
+    run_on_host(&pair.network.server, "ip address add 198.19.0.9/32 dev lo")?;
+    let (_, source) = wait::until("the flow to return", || {
+        client.send_to(b"x", target)?;
+        receive_datagram(&preferred).map(Some)
+    })?;
+    ensure!(source.ip() == WAN_ADDRESS, "{source}");
+    let read = connection.read(&mut [0]).map_err(|error| error.kind());
+    ensure!(read == Err(ErrorKind::ConnectionReset), "{read:?}");
+    Ok(())
 }
 
 fn unresponsive_gateway_stays_marked_down_after_a_takeover(sandbox: &Sandbox) -> Result<()> {

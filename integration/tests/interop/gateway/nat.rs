@@ -1,15 +1,19 @@
-//! Port forwards, 1:1 NAT and pools between Linux hosts, across a node failure.
+//! Port forwards, 1:1 NAT, pools and NAT rules between Linux hosts, across a node failure.
 
 use std::fmt::Write as _;
 use std::net::{TcpListener, TcpStream};
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use integration::reply::{string_field, u64_field};
 use integration::sockets::{connect_tcp, transfer_bulk};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, PairOptions, packages, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
+use lab::process::Process;
 use lab::sandbox::Sandbox;
+use lab::topology::Side;
 
 use super::{run_on_host, with_fast_path};
 use crate::TANDEM_BINARY;
@@ -17,6 +21,7 @@ use crate::TANDEM_BINARY;
 pub(crate) const CASES: &[Case] = &[
     case!(nat_connections_survive_a_failover_on_the_fast_path),
     case!(nat_connections_survive_a_failover_in_user_space),
+    case!(nat_rules_apply_as_traced_on_both_nodes),
 ];
 
 /// The configuration of port forwards, a 1:1 NAT mapping and a NAT pool. `NODE` stands for each of the two nodes.
@@ -156,4 +161,74 @@ fn check_nat_failover(sandbox: &Sandbox, fast_path: &str) -> Result<()> {
     }
     run_on_host(&pair.network.server, "ip neighbour flush all")?;
     open_each_nat_kind(&pair).map(drop)
+}
+
+/// One NAT rule of each action.
+const NAT_RULES: &str = "\
+router pair nat-rule 10 action source-nat
+router pair nat-rule 10 egress-interface wan
+router pair nat-rule 10 destination-port 2525
+router pair nat-rule 10 to-address 203.0.113.25
+router pair nat-rule 20 action no-nat
+router pair nat-rule 20 destination-port 2525-2526
+router pair nat-rule 30 action redirect
+router pair nat-rule 30 tenant lan
+router pair nat-rule 30 destination-port 53
+router pair nat-rule 30 destination-port 5353
+router pair nat-rule 30 to-port 53
+router pair dns server 203.0.113.10
+router pair node NODE device-interface lan network-interface lan dns-forwarder true
+router pair node NODE session-processor-mode manual
+router pair node NODE session-processor-count 2
+";
+
+/// Checks each rule of [`NAT_RULES`] with traffic and with a trace on the `active` node. Returns the open connections.
+fn check_nat_rules(pair: &Pair, active: Side) -> Result<Vec<(TcpStream, TcpStream)>> {
+    let (lan, wan) = (&pair.network.client, &pair.network.server);
+    let mut connections = Vec::new();
+    for (server, source, rule) in [
+        ("203.0.113.10:2525", "203.0.113.25", 10),
+        ("203.0.113.10:2526", "192.0.2.100", 20),
+    ] {
+        connections.push(open_nat_connection(lan, wan, [server, server, source])?);
+        let trace = pair.trace(active, &format!("192.0.2.100 {server}"), None)?;
+        let translated = if rule == 10 { source } else { "" };
+        ensure!(u64_field(&trace, "nat_rule") == rule, "{trace}");
+        ensure!(string_field(&trace, "nat_source") == translated, "{trace}");
+    }
+    // No host has the address that the client asks.
+    for options in ["+notcp", "+tcp", "-p 5353"] {
+        let line = format!("dig +short +time=1 +tries=1 {options} @198.51.100.53 host.example.net");
+        wait::until_true(&line, || {
+            Ok(run_on_host(lan, &line)?.trim() == "198.51.100.1")
+        })?;
+    }
+    let trace = pair.trace(
+        active,
+        "192.0.2.100 198.51.100.53:5353 --protocol udp",
+        None,
+    )?;
+    let traced = ["verdict", "nat_destination"].map(|it| string_field(&trace, it));
+    ensure!(traced == ["local", "192.0.2.1:53"], "{trace}");
+    Ok(connections)
+}
+
+fn nat_rules_apply_as_traced_on_both_nodes(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, NAT_RULES)?;
+    let wan = &pair.network.server;
+    run_on_host(wan, "ip route replace 192.0.2.0/24 via 203.0.113.1")?;
+    let mut resolver = Command::new(packages::find_program("dnsmasq")?);
+    resolver.args(["-d", "-C", "/dev/null", "--no-resolv", "--no-hosts"]);
+    resolver.arg("--address=/example.net/198.51.100.1");
+    let log = pair.directory().join("resolver.log");
+    let _resolver = Process::start(wan, "resolver", resolver, &log)?;
+    let mut connections = check_nat_rules(&pair, active)?;
+    pair.wait_for_replication(2)?;
+    pair.power_off(active)?;
+    pair.wait_until_active(active.other())?;
+    for (client, server) in &mut connections {
+        transfer_bulk(client, server).with_context(|| format!("{client:?} after the takeover"))?;
+    }
+    run_on_host(&pair.network.server, "ip neighbour flush all")?;
+    check_nat_rules(&pair, active.other()).map(drop)
 }

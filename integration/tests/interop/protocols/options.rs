@@ -45,6 +45,45 @@ protocol bgp { local 198.18.0.2 as 64510; neighbor 198.18.0.1 as 64500; multihop
     if net = 198.19.2.0/24 then bgp_path.prepend(64511);
     accept; }; }; }";
 
+const ON_LINK_ROUTES_CONFIG: &str = "
+I static-route 198.18.7.0/24 1 next-hop 198.18.8.1
+I static-route 198.18.7.0/24 1 next-hop-interface a lan node a
+I static-route 198.18.7.0/24 1 next-hop-interface b lan node b
+I static-route 2001:db8:77::/48 1 next-hop fe80::1
+I static-route 2001:db8:77::/48 1 next-hop-interface a lan node a
+I static-route 2001:db8:77::/48 1 next-hop-interface b lan node b
+B redistribute static protocol static
+";
+
+/// Checks that FRR accepts, announces and withdraws static routes whose gateways are in no subnet.
+pub(super) fn static_routes_through_on_link_gateways_are_redistributed(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let parts = [
+        super::BGP_CONFIG,
+        super::BGP_V6_CONFIG,
+        ON_LINK_ROUTES_CONFIG,
+    ];
+    let (pair, active, provider) = start_with_provider(
+        sandbox,
+        &parts,
+        RoutingSoftware::Bird,
+        ProviderProtocols::Bgp,
+    )?;
+    let prefixes = ["198.18.7.0/24", "2001:db8:77::/48"];
+    for prefix in prefixes {
+        provider.wait_for_route(prefix)?;
+    }
+    let path = "config authority router pair routing default-instance static-route";
+    let [v4, v6] = prefixes.map(|it| format!("delete {path} {it} 1"));
+    pair.run_cli(active, &["shell", &v4, &v6, "commit"])?
+        .expect_exit(0, &[])?;
+    for prefix in prefixes {
+        provider.wait_for_last_route_event(prefix, "Deleted")?;
+    }
+    expect_frr_undisturbed(&pair, active)
+}
+
 pub(super) fn bgp_between_loopbacks_follows_policy_and_can_be_cleared(
     sandbox: &Sandbox,
 ) -> Result<()> {

@@ -2,6 +2,7 @@
 
 pub(super) mod datagram;
 pub(super) mod dhcp;
+pub(super) mod dns;
 pub(super) mod tcp;
 
 use std::sync::Arc;

@@ -71,6 +71,8 @@ pub(super) enum ProviderFault {
     LeaseExpires,
     /// The DHCP server assigns another address, and the old one stops working.
     Renumbers,
+    /// The modem restarts with another subnet, and has forgotten the lease. The nodes keep their carrier.
+    ChangesSubnet,
 }
 
 impl NodeFault {

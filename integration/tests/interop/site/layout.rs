@@ -73,8 +73,15 @@ impl Lan {
         Ipv4Addr::new(a, b, c, host)
     }
 
+    /// The IPv6 address with interface identifier `host`. Its third group reads like the decimal VLAN ID.
+    pub(super) fn ipv6_address(self, host: u32) -> Ipv6Addr {
+        let vlan = self.vlan.unwrap_or(10);
+        let network = Ipv6Addr::new(0x2001, 0xdb8, vlan / 10 * 16 + vlan % 10, 0, 0, 0, 0, 0);
+        Ipv6Addr::from_bits(network.to_bits() | u128::from(host))
+    }
+
     pub(super) fn ipv6_prefix(self) -> String {
-        format!("2001:db8:{}::/64", self.vlan.unwrap_or(10))
+        format!("{}/64", self.ipv6_address(0))
     }
 }
 
@@ -93,6 +100,13 @@ impl Uplink {
     pub(super) fn address(self, host: u8) -> Ipv4Addr {
         let [a, b, c] = self.subnet;
         Ipv4Addr::new(a, b, c, host)
+    }
+
+    /// This uplink after its provider has changed the subnet.
+    pub(super) fn with_other_subnet(self) -> Self {
+        let [_, _, c] = self.subnet;
+        let subnet = [198, 19, c];
+        Self { subnet, ..self }
     }
 }
 
@@ -181,6 +195,11 @@ impl Layout {
 
     /// Whether this layout has the firewall rules of `extended.conf`.
     pub(super) fn has_firewall_rules(self) -> bool {
+        self == Self::Extended
+    }
+
+    /// Whether this layout has the wide UDP port forward, the DNS redirect and the local DNS record of `extended.conf`.
+    pub(super) fn has_extended_services(self) -> bool {
         self == Self::Extended
     }
 

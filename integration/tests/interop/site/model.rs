@@ -12,6 +12,8 @@ pub(super) enum Dependency {
     Lan(Lan),
     /// IPv4 connectivity to the Internet through the uplink with this device name, with its usual public address.
     Uplink(&'static str),
+    /// IPv4 connectivity through the uplink with this device name, at whichever public address it has.
+    CurrentAddress(&'static str),
     AnyUplink,
     Ipv6Uplink,
     /// The DHCP server of the provider on the uplink with this device name.
@@ -68,7 +70,9 @@ impl AvailabilityModel<'_> {
     }
 
     fn is_dependency_met(self, side: Side, need: Dependency) -> bool {
-        use ProviderFault::{DhcpDown, LeaseExpires, NoTransit, Renumbers, Unreachable};
+        use ProviderFault::{
+            ChangesSubnet, DhcpDown, LeaseExpires, NoTransit, Renumbers, Unreachable,
+        };
         let reaches = |device, obstacles: &[ProviderFault]| {
             self.has_link(side, device)
                 && !obstacles
@@ -82,7 +86,17 @@ impl AvailabilityModel<'_> {
                         .vlan
                         .is_none_or(|it| self.has_none_of(side, &[NodeFault::DeadVlan(it)]))
             }
-            Dependency::Uplink(device) => {
+            Dependency::Uplink(device) => reaches(
+                device,
+                &[
+                    Unreachable,
+                    NoTransit,
+                    LeaseExpires,
+                    Renumbers,
+                    ChangesSubnet,
+                ],
+            ),
+            Dependency::CurrentAddress(device) => {
                 reaches(device, &[Unreachable, NoTransit, LeaseExpires, Renumbers])
             }
             Dependency::AnyUplink => self

@@ -224,6 +224,7 @@ impl SiteCluster {
         for provider in &mut topology.providers {
             let device = provider.uplink.device;
             let has = |fault| faults.contains(&Fault::Provider(device, fault));
+            provider.set_subnet(has(ProviderFault::ChangesSubnet))?;
             provider.set_leased_address(if has(ProviderFault::Renumbers) { 3 } else { 1 })?;
             let is_down = has(ProviderFault::DhcpDown) || has(ProviderFault::LeaseExpires);
             provider

@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the faults of a round stay in effect: long enough for an outage to exceed [`MAX_OUTAGE`].
 const FAULT_HOLD_TIME: Duration = MAX_OUTAGE.saturating_add(Duration::from_secs(2));
 /// The time limit of waits that no tested property bounds, such as for the verdict `protected` after a repair.
-const STEP_TIMEOUT: Duration = Duration::from_secs(90);
+pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(90);
 /// The time allowed for asynchronous work: the replication of a new session, and the revalidation of sessions after a
 /// commit.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
@@ -271,12 +271,22 @@ impl<'a> SiteRun<'a> {
             })?;
             flows.push(flow);
         }
+        self.commit(&lines)?;
+        self.check_for_duration(SETTLE_TIME)?;
+        for flow in flows {
+            self.denied.forbid_flow(flow);
+        }
+        Ok(())
+    }
+
+    /// Commits `lines`, alternately on each node.
+    pub(super) fn commit(&mut self, lines: &[String]) -> Result<()> {
         let side = if self.commit_count.is_multiple_of(2) {
             Side::A
         } else {
             Side::B
         };
-        let mut process = self.start_commit(side, &lines)?;
+        let mut process = self.start_commit(side, lines)?;
         let status = self.check_until("the commit", STEP_TIMEOUT, |_| {
             process.try_wait().transpose()
         })??;
@@ -285,10 +295,6 @@ impl<'a> SiteRun<'a> {
             "a protected pair refused a commit: {}",
             process.log_tail(10)
         );
-        self.check_for_duration(SETTLE_TIME)?;
-        for flow in flows {
-            self.denied.forbid_flow(flow);
-        }
         Ok(())
     }
 

@@ -143,6 +143,14 @@ fn fault_catalogue(site: SiteSpec, target: Side) -> Vec<Vec<Fault>> {
     groups
 }
 
+/// The change of subnet on the DHCP uplink. It is never combined with other faults, because the model cannot tell
+/// whether the router has had a chance to get the new lease.
+pub(super) fn subnet_change(layout: Layout) -> Result<Fault> {
+    let uplink = layout.uplinks().into_iter().find(|it| it.uses_dhcp);
+    let device = uplink.context("the layout has no DHCP uplink")?.device;
+    Ok(Fault::Provider(device, ProviderFault::ChangesSubnet))
+}
+
 /// The `SplitMix64` generator.
 struct Random(u64);
 
@@ -182,6 +190,7 @@ impl Random {
             2 => vec![fault, self.pick_fault(site, target)?],
             3 | 4 => vec![fault, self.pick_fault(site, target.other())?],
             5 if self.one_in(2) => vec![Fault::Node(target, self.pick(&DATA_LOSS_FAULTS)?)],
+            6 if self.one_in(2) => vec![subnet_change(site.layout)?],
             _ => vec![fault],
         };
         faults.dedup();

@@ -3,16 +3,18 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use integration::wait;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
+use super::clients::dns;
+use super::fairness::LOOKUP_TIMEOUT;
 use super::faults::{Fault, LinkFault, NodeFault, ProviderFault};
-use super::layout::{HA_DEVICE, LAN_DEVICE, Layout, SiteSpec, WAN_DEVICE};
+use super::layout::{HA_DEVICE, INTERNET_HOST, LAN_DEVICE, Layout, SiteSpec, WAN_DEVICE};
 use super::properties::MAX_OUTAGE;
 use super::run::SiteRun;
-use super::schedule::{ACTIVE_SIDE, DATA_LOSS_FAULTS, FaultRound, STANDBY_SIDE};
+use super::schedule::{ACTIVE_SIDE, DATA_LOSS_FAULTS, FaultRound, STANDBY_SIDE, subnet_change};
 use super::services::UDP_FLOW_SERVICE;
 use super::timeline::{elapsed_since, log_event};
 use super::{env_u64_or, status};
@@ -236,6 +238,61 @@ pub(super) fn services_recover_when_the_provider_renumbers_during_a_failover(
     })
 }
 
+/// Checks that a site with one uplink follows a modem that restarts with another subnet, in both directions and
+/// without a failover.
+pub(super) fn services_return_when_the_modem_changes_its_subnet(sandbox: &Sandbox) -> Result<()> {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Setup), |run| {
+        expect_same_active_node(run, |run, _| {
+            let (fault, start) = (subnet_change(Layout::Setup)?, wait::monotonic_now());
+            run.inject(fault)?;
+            run.await_services()?;
+            log_event(format!(
+                "OUTAGE after the change: {:.1?}",
+                elapsed_since(start)
+            ));
+            run.repair(fault)
+        })
+    })
+}
+
+/// Checks that the port forwards follow a modem to its new subnet, and then survive a takeover.
+pub(super) fn port_forwards_follow_the_modem_to_another_subnet(sandbox: &Sandbox) -> Result<()> {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Extended), |run| {
+        run.run_round(&FaultRound {
+            faults: vec![subnet_change(Layout::Extended)?],
+            ..FaultRound::default()
+        })
+    })
+}
+
+/// Checks that the forward of UDP ports 49152 to 65535 takes no answer from the DNS forwarder, on either node. The
+/// periodic DNS client would not notice that every other lookup fails.
+pub(super) fn a_wide_port_forward_takes_no_dns_answer(sandbox: &Sandbox) -> Result<()> {
+    fn look_up_many(run: &SiteRun<'_>) -> Result<()> {
+        let hosts = run.rig.topology.first_lan()?;
+        let server = hosts.lan.address(1);
+        hosts.static_host.run(|| {
+            (0..200).try_for_each(|number| {
+                dns::look_up(
+                    server,
+                    &dns::new_name("example"),
+                    INTERNET_HOST,
+                    LOOKUP_TIMEOUT,
+                )
+                .with_context(|| format!("lookup {number}"))
+            })
+        })?
+    }
+    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Extended), |run| {
+        let active = run.await_protected()?;
+        look_up_many(run)?;
+        run.inject(Fault::Node(active, NodeFault::PowerCut))?;
+        run.await_services()?;
+        look_up_many(run)?;
+        run.await_services()
+    })
+}
+
 pub(super) fn a_node_with_damaged_data_can_take_over_again(sandbox: &Sandbox) -> Result<()> {
     SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Extended), |run| {
         DATA_LOSS_FAULTS.into_iter().try_for_each(|fault| {
@@ -311,7 +368,7 @@ fn expect_no_failover_for(sandbox: &Sandbox, fault: Fault) -> Result<()> {
 
 /// Runs `script` with the active side, and checks that no takeover happened. Every takeover starts an epoch, so even a
 /// brief one is detected.
-fn expect_same_active_node(
+pub(super) fn expect_same_active_node(
     run: &mut SiteRun<'_>,
     script: impl FnOnce(&mut SiteRun<'_>, Side) -> Result<()>,
 ) -> Result<()> {

@@ -1,6 +1,6 @@
 //! The services of a site: the client of each one, and what it needs in the model.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -10,11 +10,11 @@ use lab::traffic::EchoServer;
 use parking_lot::Mutex;
 
 use super::clients::dhcp::{self, Dhclient};
-use super::clients::{Client, ClientRecord, datagram, tcp};
+use super::clients::{Client, ClientRecord, datagram, dns, tcp};
 use super::layout::{INTERNET_HOST, INTERNET_HOST_V6, PUBLISHED_ADDRESS, WAN_DEVICE};
 use super::machine::SSH_PORT;
 use super::model::Dependency;
-use super::topology::{HOST_DEVICE, LanHosts, STATIC_HOST_NUMBER, Topology};
+use super::topology::{HOST_DEVICE, LanHosts, Provider, STATIC_HOST_NUMBER, Topology};
 use crate::gateway::run_on_host;
 
 /// The name of the service whose client, a continuous UDP flow, measures the length of outages.
@@ -23,6 +23,12 @@ const ECHO_PORT: u16 = 7;
 const WEB_PORT: u16 = 80;
 /// The target port of the port forward.
 const INTERNAL_WEB_PORT: u16 = 8080;
+/// A port in the wide port forward, above those that Linux gives to clients.
+const TURN_PORT: u16 = 65_000;
+/// An address without a host, whose DNS queries `extended.conf` redirects to the forwarder.
+const REDIRECTED_RESOLVER: Ipv4Addr = Ipv4Addr::new(198, 18, 200, 53);
+/// The name of the DNS record in `extended.conf`.
+const LOCAL_NAME: &str = "printer.site.test";
 
 pub(super) struct Service {
     pub(super) name: String,
@@ -35,7 +41,7 @@ pub(super) struct Service {
 pub(super) struct Services {
     pub(super) all: Vec<Service>,
     servers: Vec<tcp::TcpEchoServer>,
-    _echo: EchoServer,
+    echo_servers: Vec<EchoServer>,
 }
 
 impl Services {
@@ -43,7 +49,7 @@ impl Services {
         let mut services = Self {
             all: Vec::new(),
             servers: vec![tcp::TcpEchoServer::start(&topology.internet, WEB_PORT)?],
-            _echo: EchoServer::start(&topology.internet, ECHO_PORT)?,
+            echo_servers: vec![EchoServer::start(&topology.internet, ECHO_PORT)?],
         };
         for (hosts, number) in topology.lans.iter().zip(0..) {
             services.add_outbound_clients(topology, hosts)?;
@@ -71,6 +77,9 @@ impl Services {
                 client,
             )?;
         }
+        if topology.layout.has_extended_services() {
+            services.add_extended_clients(topology)?;
+        }
         for provider in topology.providers.iter().filter(|it| it.uplink.uses_dhcp) {
             let needs = [Dependency::ProviderDhcp(provider.uplink.device)];
             let client = dhcp::provider_lease_client(provider.lease_file.clone());
@@ -84,6 +93,54 @@ impl Services {
             .iter()
             .find(|it| it.name == name)
             .with_context(|| format!("no service {name}"))
+    }
+
+    /// Adds a client whose mDNS queries must cross from the LAN `from` to the LAN `to`.
+    pub(super) fn add_mdns_client(&mut self, from: &LanHosts, to: &LanHosts) -> Result<()> {
+        let open =
+            |it: &LanHosts| dns::mdns_socket(&it.static_host, it.lan.address(STATIC_HOST_NUMBER));
+        let client = dns::mdns_client(open(from)?, open(to)?);
+        let needs = [Dependency::Lan(from.lan), Dependency::Lan(to.lan)];
+        self.start_client("mDNS between VLANs", &from.static_host, &needs, client)
+    }
+
+    /// Adds the clients of the wide port forward, the DNS redirect and the local DNS record.
+    fn add_extended_clients(&mut self, topology: &Topology) -> Result<()> {
+        let LanHosts {
+            lan, static_host, ..
+        } = topology.first_lan()?;
+        let provider = topology
+            .providers
+            .first()
+            .context("the layout has no uplink")?;
+        self.echo_servers
+            .push(EchoServer::start(static_host, TURN_PORT)?);
+        self.start_client(
+            "UDP in through the wide port forward",
+            &topology.internet,
+            &[
+                Dependency::Lan(*lan),
+                Dependency::CurrentAddress(WAN_DEVICE),
+            ],
+            datagram::new_flow_client(public_endpoint(provider, TURN_PORT)),
+        )?;
+        let (gateway, desk) = (lan.address(1), lan.address(STATIC_HOST_NUMBER));
+        self.start_client(
+            "redirected DNS",
+            static_host,
+            &[
+                Dependency::Lan(*lan),
+                Dependency::Dnsmasq,
+                Dependency::AnyUplink,
+            ],
+            dns::local_name_client(REDIRECTED_RESOLVER, LOCAL_NAME, desk),
+        )?;
+        self.start_client(
+            "local DNS name",
+            static_host,
+            &[Dependency::Lan(*lan), Dependency::Dnsmasq],
+            dns::local_name_client(gateway, LOCAL_NAME, desk),
+        )
     }
 
     fn add_outbound_clients(&mut self, topology: &Topology, hosts: &LanHosts) -> Result<()> {
@@ -124,21 +181,23 @@ impl Services {
             INTERNAL_WEB_PORT,
         )?);
         let lan = Dependency::Lan(target.lan);
-        for uplink in topology
-            .layout
-            .uplinks()
+        for provider in topology
+            .providers
             .iter()
-            .filter(|it| it.has_port_forward)
+            .filter(|it| it.uplink.has_port_forward)
         {
-            let (name, needs) = (
-                format!("in through {}", uplink.name),
-                [lan, Dependency::Uplink(uplink.device)],
-            );
-            self.add_tcp_clients(
-                &name,
-                &topology.internet,
-                &needs,
-                (uplink.address(1), WEB_PORT).into(),
+            let (uplink, internet) = (provider.uplink, &topology.internet);
+            self.start_client(
+                &format!("new TCP in through {}", uplink.name),
+                internet,
+                &[lan, Dependency::CurrentAddress(uplink.device)],
+                tcp::moving_server_client(public_endpoint(provider, WEB_PORT)),
+            )?;
+            self.start_client(
+                &format!("long TCP in through {}", uplink.name),
+                internet,
+                &[lan, Dependency::Uplink(uplink.device)],
+                tcp::long_connection_client((uplink.address(1), WEB_PORT).into(), None),
             )?;
         }
         if topology.layout.has_firewall_rules() {
@@ -186,8 +245,10 @@ impl Services {
             &format!("DNS on {name}"),
             desk,
             &needs,
-            datagram::dns_client(hosts.lan.address(1)),
+            dns::udp_client(hosts.lan.address(1)),
         )?;
+        let client = dns::tcp_client(hosts.lan.address(1));
+        self.start_client(&format!("DNS over TCP on {name}"), desk, &needs, client)?;
 
         let needs = [lan];
         let resident = Dhclient::new(&hosts.renewing_host, &topology.directory)?;
@@ -249,4 +310,10 @@ impl Services {
         });
         Ok(())
     }
+}
+
+/// Returns a function that gives `port` at the address that `provider` currently assigns to the router.
+fn public_endpoint(provider: &Provider, port: u16) -> impl Fn() -> SocketAddr + Send + 'static {
+    let address = Arc::clone(&provider.public_address);
+    move || (*address.lock(), port).into()
 }

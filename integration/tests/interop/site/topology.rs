@@ -19,6 +19,7 @@ use lab::host::{Host, NetChange, UnknownUnicast, VethEnd};
 use lab::link::Switch;
 use lab::process::Process;
 use lab::topology::Side;
+use parking_lot::Mutex;
 use types::MacAddr;
 
 use super::block_list;
@@ -51,6 +52,7 @@ pub(super) struct LanHosts {
     pub(super) renewing_host: Arc<Host>,
     /// A LAN host that requests each DHCP lease with a new MAC address.
     pub(super) new_lease_host: Arc<Host>,
+    bridge: String,
 }
 
 pub(super) struct Provider {
@@ -58,7 +60,10 @@ pub(super) struct Provider {
     pub(super) host: Host,
     pub(super) dhcp: Dnsmasq,
     pub(super) lease_file: PathBuf,
-    leased_address: Ipv4Addr,
+    /// The address that the provider gives the router. Clients on the Internet follow it, as with dynamic DNS.
+    pub(super) public_address: Arc<Mutex<Ipv4Addr>>,
+    /// The uplink with the subnet that is now in use.
+    current: Uplink,
 }
 
 impl Topology {
@@ -87,6 +92,12 @@ impl Topology {
             .into_iter()
             .zip(2..)
             .map(|(uplink, number)| Provider::build(&switch, &internet, uplink, number, directory));
+        // The servers of names that start with the label `dead` never answer.
+        run_on_host(
+            &internet,
+            "nft add table ip dns; add chain ip dns input { type filter hook input priority 0; }; \
+             add rule ip dns input udp dport 53 @th,160,40 0x0464656164 drop",
+        )?;
         Ok(Self {
             layout,
             directory: directory.to_owned(),
@@ -165,7 +176,13 @@ impl LanHosts {
             static_host,
             renewing_host: Arc::new(host("resident")?),
             new_lease_host: Arc::new(host("visitor")?),
+            bridge,
         })
+    }
+
+    /// Connects another host to this LAN, without addresses.
+    pub(super) fn add_host(&self, switch: &Switch, name: &str) -> Result<Host> {
+        new_host(switch, name, &self.bridge)
     }
 }
 
@@ -183,7 +200,7 @@ impl Provider {
         let port = connect_to_bridge(switch, &host, "eth1", BACKBONE_BRIDGE, None)?;
         switch.host().apply(&[NetChange::Up(&port)])?;
         host.enable_forwarding()?;
-        let [subnet, leased_address, gateway] = [0, 1, 2].map(|it| uplink.address(it));
+        let [leased_address, gateway] = [1, 2].map(|it| uplink.address(it));
         run_on_host(
             &host,
             &format!("ip address add {gateway}/24 dev {HOST_DEVICE}"),
@@ -193,15 +210,19 @@ impl Provider {
             &format!("ip address add 198.18.200.{number}/24 dev eth1"),
         )?;
         run_on_host(&host, &format!("ip route add default via {INTERNET_HOST}"))?;
-        run_on_host(
-            internet,
-            &format!("ip route add {subnet}/24 via 198.18.200.{number}"),
-        )?;
-        if uplink.device == WAN_DEVICE {
+        for subnet in [uplink, uplink.with_other_subnet()].map(|it| it.address(0)) {
             run_on_host(
-                &host,
-                &format!("ip address add 2001:db8:2::10/64 dev {HOST_DEVICE}"),
+                internet,
+                &format!("ip route add {subnet}/24 via 198.18.200.{number}"),
             )?;
+        }
+        if uplink.device == WAN_DEVICE {
+            for address in ["2001:db8:2::10", "fe80::1"] {
+                run_on_host(
+                    &host,
+                    &format!("ip address add {address}/64 dev {HOST_DEVICE}"),
+                )?;
+            }
             run_on_host(&host, "ip address add 2001:db8:999::2/64 dev eth1")?;
             run_on_host(&host, "ip route add 2001:db8::/40 via 2001:db8:2::1")?;
             run_on_host(internet, "ip route add 2001:db8::/40 via 2001:db8:999::2")?;
@@ -215,15 +236,45 @@ impl Provider {
                 lease_file.with_extension("out"),
             ),
             lease_file,
-            leased_address,
+            public_address: Arc::new(Mutex::new(leased_address)),
+            current: uplink,
         })
+    }
+
+    /// Gives the provider its usual subnet or the other one. A change stops its DHCP server and deletes the lease.
+    pub(super) fn set_subnet(&mut self, is_other: bool) -> Result<()> {
+        let wanted = if is_other {
+            self.uplink.with_other_subnet()
+        } else {
+            self.uplink
+        };
+        let (old, new) = (self.current.address(2), wanted.address(2));
+        if old != new {
+            // In this order the device always has an address, and so keeps its routes.
+            run_on_host(
+                &self.host,
+                &format!("ip address add {new}/24 dev {HOST_DEVICE}"),
+            )?;
+            run_on_host(
+                &self.host,
+                &format!("ip address del {old}/24 dev {HOST_DEVICE}"),
+            )?;
+            self.current = wanted;
+            *self.public_address.lock() = wanted.address(1);
+            self.dhcp = Dnsmasq::new(
+                dhcp_options(wanted.address(1), &self.lease_file),
+                self.dhcp.log.clone(),
+            );
+            std::fs::write(&self.lease_file, "")?;
+        }
+        Ok(())
     }
 
     /// Makes the provider lease the address with host number `number`. A change stops its DHCP server and the traffic
     /// to the old address.
     pub(super) fn set_leased_address(&mut self, number: u8) -> Result<()> {
-        let new = self.uplink.address(number);
-        let old = std::mem::replace(&mut self.leased_address, new);
+        let new = self.current.address(number);
+        let old = std::mem::replace(&mut *self.public_address.lock(), new);
         if old != new {
             run_on_host(&self.host, &format!("ip route replace blackhole {old}"))?;
             run_on_host(

@@ -5,27 +5,27 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
+use hickory_proto::op::Query;
 use ipnet::IpNet;
 use nix::net::if_::if_nametoindex;
 use nix::sys::stat::{Mode, umask};
 use rtnetlink::{LinkUnspec, LinkVeth, RouteMessageBuilder};
 use runtime::daemon::{Namespace, mount_tmpfs};
-use runtime::watch;
+use runtime::{Clock, watch};
 use tokio::net::UdpSocket;
 use tokio::task::JoinSet;
 use types::MacAddr;
 
+use crate::dns_message::{DNS_PORT, build_query, health_question};
 use crate::network::{DnsNetwork, DnsPort};
 use crate::plan::Plan;
-use crate::resolvers::{DNS_PORT, DnsTrafficObserver, ROOT_QUESTION, build_query};
+use crate::traffic::DnsTrafficFilter;
 
 /// The directory from which dnsmasq reads the names of DHCP clients.
 pub(super) const HOSTS_DIRECTORY: &str = "/run/hosts";
 const LOOPBACK_IFINDEX: u32 = 1;
 /// The MTU of the veth pair to dnsmasq. Every path carries this size, so the forwarder needs no path MTU discovery.
 const VETH_MTU: u32 = 1_280;
-/// The DNS question of a health check: `version.bind CH TXT`, which dnsmasq answers without an upstream resolver.
-const HEALTH_QUESTION: &[u8] = b"\x07version\x04bind\0\0\x10\0\x03";
 /// The number of resolver checks for which a probe's socket stays open, so that a late answer causes no ICMP error.
 const PROBE_SOCKET_LIFETIME_CHECKS: usize = 3;
 
@@ -40,7 +40,6 @@ pub fn query_source_address(resolver: IpAddr) -> IpAddr {
 pub(super) struct DnsmasqLink<P> {
     pub(super) namespace: Namespace,
     pub(super) addresses: BTreeSet<IpAddr>,
-    pub(super) traffic: DnsTrafficObserver,
     port: P,
     netlink: rtnetlink::Handle,
     _connection: JoinSet<()>,
@@ -87,7 +86,6 @@ impl<P: DnsPort> DnsmasqLink<P> {
         let mut link = Self {
             namespace,
             addresses: BTreeSet::new(),
-            traffic: DnsTrafficObserver::default(),
             port,
             netlink,
             _connection: connection,
@@ -134,28 +132,32 @@ impl<P: DnsPort> DnsmasqLink<P> {
 
     /// Sends a health check query to dnsmasq. A send error counts as an unanswered query.
     pub(super) async fn send_health_check(&mut self) {
-        let query = build_query(HEALTH_QUESTION);
+        let query = build_query(health_question());
         let dnsmasq = (Ipv4Addr::LOCALHOST, DNS_PORT);
         let _may_fail = self.health_socket.send_to(&query, dnsmasq).await;
     }
 
     /// Forwards packets between the data plane and dnsmasq until dnsmasq answers a health check. Cancel safe.
-    pub(super) async fn forward_until_health_answer(&mut self) -> io::Result<()> {
+    pub(super) async fn forward_until_health_answer(
+        &mut self,
+        traffic: &mut DnsTrafficFilter,
+        clock: Clock,
+    ) -> io::Result<()> {
         let mut id = [0; 2];
         tokio::select! {
-            error = self.port.forward(&mut self.traffic) => Err(error),
+            error = self.port.forward(traffic, clock) => Err(error),
             received = self.health_socket.recv(&mut id) => received.map(drop),
         }
     }
 
-    /// Sends a query to each of `resolvers`, on the path that dnsmasq's queries take.
-    pub(super) async fn probe_resolvers(&mut self, resolvers: Vec<IpAddr>) {
+    /// Sends each of `probes` to its server, on the path that dnsmasq's queries take.
+    pub(super) async fn probe_resolvers(&mut self, probes: Vec<(IpAddr, Query)>) {
         let (namespace, mut sockets) = (&self.namespace, Vec::new());
-        for resolver in resolvers {
+        for (resolver, question) in probes {
             // Each probe has a new port, because a translated session may have the last one.
             let send = async {
                 let socket = bind_in_namespace(namespace, query_source_address(resolver)).await?;
-                let query = build_query(ROOT_QUESTION);
+                let query = build_query(question);
                 socket.send_to(&query, (resolver, DNS_PORT)).await?;
                 io::Result::Ok(socket)
             };

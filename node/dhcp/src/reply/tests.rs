@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use config::valid::DhcpPool;
+use config::valid::{DhcpAssignment, DhcpHost, DhcpPool};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use types::MacAddr;
@@ -23,6 +23,7 @@ fn sample_server() -> DhcpServer {
     DhcpServer {
         address: "192.0.2.1/24".parse().unwrap(),
         lease_seconds: 3_600,
+        max_leases_per_host: None,
         name: Some("boot".into()),
         options: DhcpOptions {
             address_lists: [
@@ -35,6 +36,7 @@ fn sample_server() -> DhcpServer {
             mtu: None,
             routes: routes.map(|(net, via)| (net.parse().unwrap(), via)).into(),
             custom: [(67, b"a,b".to_vec())].into(),
+            ..DhcpOptions::default()
         },
         pools: vec![DhcpPool {
             range: CLIENT_IP..=CLIENT_IP,
@@ -128,6 +130,32 @@ fn offer_ack_and_nak_carry_the_required_addresses_and_options() {
     );
 }
 
+#[test]
+fn reply_names_the_client_in_its_own_encoding_and_prefers_the_configured_name() {
+    let (mut server, mut request) = (sample_server(), sample_request());
+    let mut names = |server: &DhcpServer, fqdn: &[u8]| {
+        request.set(option::CLIENT_FQDN, fqdn);
+        let mut reply = compose_reply(server, &request, Decision::Ack(CLIENT_IP)).unwrap();
+        [12, 81].map(|code| reply.options.remove(&code).unwrap_or_default())
+    };
+    assert_eq!(names(&server, b"\x01\0\0desk"), [b"", b""]);
+    server.options.address_lists.insert(6, vec![subnet_ip(1)]);
+    assert_eq!(
+        names(&server, b"\0\0\0desk")[1],
+        b"\0\xff\xffdesk.office.example"
+    );
+    let assignment = DhcpAssignment {
+        host: DhcpHost::Mac(MacAddr([2; 6])),
+        host_name: Some("pc".into()),
+        options: DhcpOptions::default(),
+    };
+    server.assignments.insert(CLIENT_IP, assignment);
+    assert_eq!(
+        names(&server, b"\x05\0\0\x04desk"),
+        [&b"pc"[..], b"\x05\xff\xff\x02pc\x06office\x07example\0"]
+    );
+}
+
 fn random_bytes(rng: &mut StdRng, max_len: usize) -> Vec<u8> {
     (0..rng.random_range(0..=max_len))
         .map(|_| rng.random())
@@ -166,12 +194,12 @@ fn random_replies_round_trip_through_encoding_and_fit_one_packet() {
         server.options.custom = [(43, random_bytes(rng, 398))].into();
         (request.xid, request.broadcast) = (rng.random(), rng.random());
         request.set(option::PARAMETER_LIST, random_bytes(rng, 300));
-        // A maximum message size removes no option.
-        request.set(57, 576_u16.to_be_bytes());
+        request.set(option::MAX_MESSAGE_SIZE, 1_500_u16.to_be_bytes());
         request.set(option::CLIENT_ID, random_bytes(rng, 64));
         request.set(option::RELAY_AGENT, random_bytes(rng, 300));
 
         let reply = compose_reply(&server, &request, Decision::Ack(CLIENT_IP)).unwrap();
+        let (reply, _) = fit_to_client(reply, &request);
         let bytes = reply.encode();
         assert!(bytes.len() <= 1_472, "seed {seed}");
         assert_eq!(Message::parse(&bytes).as_ref(), Some(&reply), "seed {seed}");

@@ -7,8 +7,24 @@ use wire::arp::HostAddresses;
 use super::*;
 use crate::table::{PersistentLeases, PoolShare};
 
-fn subnet_ip(last: u8) -> Ipv4Addr {
+pub(crate) fn subnet_ip(last: u8) -> Ipv4Addr {
     Ipv4Addr::new(192, 0, 2, last)
+}
+
+/// A server for 192.0.2.0/24 whose pool has the host numbers from `first` to `last`.
+pub(crate) fn server_with_pool(first: u8, last: u8) -> DhcpServer {
+    DhcpServer {
+        address: "192.0.2.1/24".parse().unwrap(),
+        lease_seconds: 60,
+        max_leases_per_host: None,
+        name: None,
+        options: DhcpOptions::default(),
+        pools: vec![DhcpPool {
+            range: subnet_ip(first)..=subnet_ip(last),
+            options: DhcpOptions::default(),
+        }],
+        assignments: BTreeMap::new(),
+    }
 }
 
 const NOW_MS: u64 = 1 << 40;
@@ -18,17 +34,7 @@ struct ServerFixture(DhcpServer, LeaseTable, Offers, BTreeMap<Ipv4Addr, u8>);
 
 impl ServerFixture {
     fn new(share: PoolShare) -> Self {
-        let server = DhcpServer {
-            address: "192.0.2.1/24".parse().unwrap(),
-            lease_seconds: 60,
-            name: None,
-            options: DhcpOptions::default(),
-            pools: vec![DhcpPool {
-                range: subnet_ip(10)..=subnet_ip(11),
-                options: DhcpOptions::default(),
-            }],
-            assignments: BTreeMap::new(),
-        };
+        let server = server_with_pool(10, 11);
         let mut table = LeaseTable::new(PersistentLeases::default(), 0);
         table.set_pool_share(share);
         Self(server, table, Offers::new(), BTreeMap::new())
@@ -160,6 +166,7 @@ fn new_static_assignment_applies_only_after_the_current_lease_ends() {
         subnet_ip(10),
         DhcpAssignment {
             host: DhcpHost::Mac(MacAddr([4; 6])),
+            host_name: None,
             options: DhcpOptions::default(),
         },
     );
@@ -177,9 +184,17 @@ fn new_static_assignment_applies_only_after_the_current_lease_ends() {
 }
 
 #[test]
-fn host_name_is_cut_to_its_first_label_and_invalid_names_are_rejected() {
-    assert_eq!(host_name_label(b"Desk-1.example\0").unwrap(), "desk-1");
-    for name in ["", "-a", "a b", "a\nb", "\x1b[2J", &"a".repeat(64)] {
-        assert_eq!(host_name_label(name.as_bytes()), None);
+fn client_that_moves_to_its_static_address_frees_its_dynamic_one() {
+    let mut it = ServerFixture::new(PoolShare::All);
+    it.send(MessageType::REQUEST, 2, 10);
+    let assignment = DhcpAssignment {
+        host: DhcpHost::Mac(MacAddr([2; 6])),
+        host_name: None,
+        options: DhcpOptions::default(),
+    };
+    it.0.assignments.insert(subnet_ip(5), assignment);
+    for (host, last) in [(2, 5), (4, 10)] {
+        let decision = it.send(MessageType::REQUEST, host, last);
+        assert_eq!(decision, Decision::Ack(subnet_ip(last)));
     }
 }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use runtime::Clock;
-use types::{DropReason, Giid, MacAddr};
+use types::{DropReason, Giid, LimitHits, MacAddr, Resource};
+use wire::dhcp::MessageType;
 
 use super::DeferredMessage;
 use crate::datagram::OutgoingMessage;
@@ -19,6 +20,7 @@ pub(super) struct Context<N> {
     pub(super) clock: Clock,
     pub(super) store: LeaseStore<DeferredMessage>,
     pub(super) status: Status,
+    pub(super) limit_hits: LimitHits,
 }
 
 impl<N: Network> Context<N> {
@@ -39,7 +41,28 @@ impl<N: Network> Context<N> {
             return self.network.count_drop(DropReason::Standby);
         };
         self.network.send(interface, &frame);
-        self.counters(interface).sent += 1;
+        let counters = self.counters(interface);
+        counters.sent += 1;
+        match outgoing.message.kind() {
+            Some(MessageType::OFFER) => counters.offers += 1,
+            Some(MessageType::ACK) => counters.acks += 1,
+            Some(MessageType::NAK) => counters.naks += 1,
+            Some(_) | None => {}
+        }
+    }
+
+    /// Counts a request that is ignored because its `sender` uses too much of `resource`.
+    pub(super) fn refuse(&mut self, interface: Giid, resource: Resource, sender: MacAddr) {
+        self.limit_hits.record(resource, sender, self.clock.now());
+        self.counters(interface).refused += 1;
+        self.counters(interface).ignored += 1;
+    }
+
+    /// Counts a request that is dropped because too many of its interface are waiting.
+    pub(super) fn drop_excess(&mut self, interface: Giid) {
+        self.network.count_drop(DropReason::QueueFull);
+        self.counters(interface).refused += 1;
+        self.counters(interface).ignored += 1;
     }
 
     pub(super) fn counters(&mut self, interface: Giid) -> &mut Counters {

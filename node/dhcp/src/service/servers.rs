@@ -1,21 +1,29 @@
 //! Runs the DHCP servers. A request that waits for an ARP probe, the peer or the disk delays no other client.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use types::{DropReason, Giid, Instant};
-use wire::dhcp::Message;
+use config::valid::DhcpServer;
+use types::{DropReason, Giid, HostLimiter, Instant, MacAddr, Rate, Resource, TokenBucket};
+use wire::dhcp::{Message, MessageType, option};
 
-use super::DeferredMessage;
+use super::backlog::Backlog;
 use super::context::Context;
-use crate::datagram::OutgoingMessage;
+use super::{DeferredMessage, MAX_DEFERRED_REPLIES};
+use crate::datagram::{IncomingMessage, OutgoingMessage};
+use crate::names::qualified_name;
 use crate::network::Network;
 use crate::probe::ArpProbes;
 use crate::reply;
-use crate::server::{ClientRequest, Decision, Offers, has_free_address};
+use crate::server::{ClientRequest, Decision, Offers, Senders, has_free_address};
 use crate::table::LEASE_GRACE_MS;
 
+/// The rate of requests that the server or relay agent of an interface accepts from one Ethernet source address.
+const SENDER_RATE: Rate = Rate::per_second(20, 100);
+/// The rate of log lines about address conflicts and shortened replies.
+const LOG_RATE: Rate = Rate::new(Duration::from_mins(1), 10);
 /// The maximum number of requests that wait for ARP probes. Further ones are dropped as `queue-full`.
 const MAX_REQUESTS_AWAITING_PROBE: usize = 2_048;
 /// How long a request may wait for ARP probes. It is then dropped, because its client has retransmitted.
@@ -29,6 +37,10 @@ const MAX_ACK_DELAY_MS: u64 = LEASE_GRACE_MS / 2;
 
 #[derive(Default)]
 pub(super) struct Servers {
+    pub(super) senders: Senders,
+    limiters: BTreeMap<Giid, HostLimiter<MacAddr>>,
+    backlog: Backlog<ReceivedRequest>,
+    log_tokens: TokenBucket,
     offers: Offers,
     probes: ArpProbes,
     /// The requests that wait for an ARP probe, each with the probed address.
@@ -36,9 +48,10 @@ pub(super) struct Servers {
     poll_at: Instant,
 }
 
-/// A DHCP client's message, with the interface and time of its arrival.
+/// A DHCP client's message, with its Ethernet source address and the interface and time of its arrival.
 pub(crate) struct ReceivedRequest {
     interface: Giid,
+    sender: MacAddr,
     message: Message,
     at_ms: u64,
 }
@@ -66,22 +79,64 @@ impl Servers {
         (!self.awaiting_probe.is_empty()).then_some(self.poll_at)
     }
 
-    pub(super) fn receive(
+    pub(super) fn has_backlog(&self) -> bool {
+        !self.backlog.is_empty()
+    }
+
+    /// Whether a request from `sender` is within its rate limit. Otherwise the request is counted as dropped.
+    pub(super) fn admit(
         &mut self,
         context: &mut Context<impl Network>,
         interface: Giid,
-        message: Message,
-    ) {
-        self.read_probe_replies(context);
-        let request = ReceivedRequest {
-            interface,
-            message,
-            at_ms: context.now().monotonic_ms,
-        };
-        self.process_request(context, request, true);
+        sender: MacAddr,
+    ) -> bool {
+        let limiter = self.limiters.entry(interface).or_default();
+        let is_admitted = limiter.take(sender, SENDER_RATE, context.clock.now());
+        if !is_admitted {
+            context.network.count_drop(DropReason::PuntRateLimited);
+            context.refuse(interface, Resource::DhcpMessages, sender);
+        }
+        is_admitted
     }
 
-    /// Sends the ARP probes that are due, and processes the requests whose probe has ended.
+    pub(super) fn enqueue(
+        &mut self,
+        context: &mut Context<impl Network>,
+        interface: Giid,
+        incoming: IncomingMessage,
+    ) {
+        let request = ReceivedRequest {
+            interface,
+            sender: incoming.src_mac,
+            message: incoming.message,
+            at_ms: context.now().monotonic_ms,
+        };
+        if !self.backlog.push(interface, request) {
+            context.drop_excess(interface);
+        }
+    }
+
+    /// Processes one queued request of the interface whose turn it is.
+    pub(super) fn serve_next(&mut self, context: &mut Context<impl Network>) {
+        let Some(request) = self.backlog.pop() else {
+            return;
+        };
+        let deferred = context.store.waiters().filter_map(|it| match it {
+            DeferredMessage::Claim(request) => Some(request.interface),
+            DeferredMessage::Ack(ack) => Some(ack.interface),
+            DeferredMessage::Cleared(..)
+            | DeferredMessage::Update(..)
+            | DeferredMessage::PeerAck(..) => None,
+        });
+        if has_room(deferred, request.interface, MAX_DEFERRED_REPLIES) {
+            self.read_probe_replies(context);
+            self.process_request(context, request, true);
+        } else {
+            context.drop_excess(request.interface);
+        }
+    }
+
+    /// Sends the ARP probes that are due, and queues the requests whose probe has ended.
     pub(super) fn poll_probes(&mut self, context: &mut Context<impl Network>) {
         self.poll_at = context.clock.now() + PROBE_POLL_INTERVAL;
         self.read_probe_replies(context);
@@ -95,8 +150,14 @@ impl Servers {
             });
         let waiting = &mut self.awaiting_probe;
         let ready = waiting.extract_if(.., |(address, _)| !self.probes.is_running(*address));
-        for (_, request) in ready.collect::<Vec<_>>() {
-            self.process_request(context, request, true);
+        for (address, request) in ready.collect::<Vec<_>>().into_iter().rev() {
+            if self.probes.had_conflict(address, request.message.chaddr) {
+                context.counters(request.interface).conflicts += 1;
+                if self.log_tokens.take(LOG_RATE, context.clock.now()) {
+                    tracing::info!(%address, "a host without a lease uses an address of a DHCP pool");
+                }
+            }
+            self.backlog.push_front(request.interface, request);
         }
     }
 
@@ -106,10 +167,11 @@ impl Servers {
         }
     }
 
-    /// Discards old probe results, and clears the faults of pools that are no longer exhausted.
+    /// Discards old probe results and senders, and clears the faults of pools that are no longer exhausted.
     pub(super) fn clear_pool_exhausted_faults(&mut self, context: &mut Context<impl Network>) {
         let (now_ms, table) = (context.now().monotonic_ms, &context.store.table);
         self.probes.prune(now_ms);
+        self.senders.prune(table, now_ms);
         context.status.exhausted_at.retain(|giid, at_ms| {
             let server = context.plan.servers.get(giid);
             now_ms < *at_ms + POOL_EXHAUSTED_FAULT_MS
@@ -129,39 +191,91 @@ impl Servers {
             return;
         };
         let (message, table) = (&received.message, &mut context.store.table);
-        let request = ClientRequest::new(server, message, table, &self.probes, now);
-        if may_claim
-            && let Some(claim) = request
-                .as_ref()
-                .and_then(|it| it.address_needed_from_peer(table))
+        let Some(request) = ClientRequest::new(server, message, table, &self.probes, now) else {
+            return context.counters(interface).ignored += 1;
+        };
+        let (senders, sender) = (&mut self.senders, received.sender);
+        if let Some(address) = request.returned_address()
+            && table
+                .get(address)
+                .is_some_and(|it| !senders.belongs_to(address, it, sender))
         {
+            return context.counters(interface).ignored += 1;
+        }
+        if may_claim
+            && request.needs_new_address(table)
+            && !senders.may_take_address(
+                server,
+                table,
+                (sender, request.client_id()),
+                now.monotonic_ms,
+            )
+        {
+            return context.refuse(interface, Resource::DhcpLeases, sender);
+        }
+        if may_claim && let Some(claim) = request.address_needed_from_peer(table) {
+            senders.record_claim(claim.0, message.chaddr, sender, now.monotonic_ms);
             let parked = DeferredMessage::Claim(Box::new(received));
             return context.store.request_address_from_peer(claim, parked);
         }
-        let decision = request.map_or(Decision::Ignore, |it| it.decide(table, &mut self.offers));
+        let decision = request.decide(table, &mut self.offers);
         tracing::debug!(client = %message.chaddr, ?decision, "DHCP request");
+        self.carry_out(context, server, received, decision);
+    }
+
+    fn carry_out(
+        &mut self,
+        context: &mut Context<impl Network>,
+        server: &DhcpServer,
+        received: ReceivedRequest,
+        decision: Decision,
+    ) {
+        let (interface, message, now_ms) = (
+            received.interface,
+            &received.message,
+            context.now().monotonic_ms,
+        );
         if decision == Decision::PoolExhausted {
-            context
-                .status
-                .exhausted_at
-                .insert(interface, now.monotonic_ms);
+            context.status.exhausted_at.insert(interface, now_ms);
         }
-        let reply = reply::compose_reply(server, message, decision);
-        let reply = reply.map(|it| OutgoingMessage::to_client(server.address.addr(), it));
+        let reply = reply::compose_reply(server, message, decision).map(|mut reply| {
+            // A client must keep updating its own DNS records if another server may hold its domain.
+            let any_name = qualified_name(server, reply.yiaddr, "*");
+            if !any_name.is_some_and(|it| context.plan.zones.is_only_local(&it)) {
+                reply.options.remove(&option::CLIENT_FQDN);
+            }
+            let (reply, omitted) = reply::fit_to_client(reply, message);
+            context.counters(interface).shortened += u64::from(!omitted.is_empty());
+            if !omitted.is_empty() && self.log_tokens.take(LOG_RATE, context.clock.now()) {
+                tracing::warn!(client = %message.chaddr, ?omitted, "DHCP options exceed the client's maximum message size");
+            }
+            OutgoingMessage::to_client(server.address.addr(), reply)
+        });
         match (decision, reply) {
             (Decision::Probe(address), _) => self.wait_for_probe(context, address, received),
             (Decision::Ack(address), Some(reply)) => {
                 self.probes.discard_result(address);
+                self.senders
+                    .record_lease(address, message.chaddr, received.sender);
                 context
                     .store
                     .replicate_to_peer(Some(DeferredMessage::Ack(Box::new(HeldAck {
                         interface,
                         reply,
-                        granted_ms: now.monotonic_ms,
+                        granted_ms: now_ms,
                     }))));
             }
             (_, Some(reply)) => context.send(interface, &reply),
-            (Decision::Recorded, None) => {}
+            (Decision::Recorded, None) => {
+                if message.kind() == Some(MessageType::DECLINE) {
+                    let table = &mut context.store.table;
+                    self.senders
+                        .limit_declined(server, table, received.sender, now_ms);
+                    context.counters(interface).declines += 1;
+                } else {
+                    context.counters(interface).releases += 1;
+                }
+            }
             (_, None) => context.counters(interface).ignored += 1,
         }
     }
@@ -172,8 +286,9 @@ impl Servers {
         address: Ipv4Addr,
         request: ReceivedRequest,
     ) {
-        if self.awaiting_probe.len() >= MAX_REQUESTS_AWAITING_PROBE {
-            context.network.count_drop(DropReason::QueueFull);
+        let waiting = self.awaiting_probe.iter().map(|(_, it)| it.interface);
+        if !has_room(waiting, request.interface, MAX_REQUESTS_AWAITING_PROBE) {
+            context.drop_excess(request.interface);
         } else if context.now().monotonic_ms >= request.at_ms + MAX_PROBE_WAIT_MS
             || context.serving_mac(request.interface).is_none()
         {
@@ -183,4 +298,11 @@ impl Servers {
             self.awaiting_probe.push((address, request));
         }
     }
+}
+
+/// Whether a queue of `capacity` has room for a request of `interface`, given the interfaces of the `waiting` ones. An
+/// interface may use fewer places than are free, which leaves room for the others.
+fn has_room(waiting: impl Iterator<Item = Giid>, interface: Giid, capacity: usize) -> bool {
+    let weights = waiting.map(|it| if it == interface { 2 } else { 1 });
+    weights.sum::<usize>() < capacity
 }

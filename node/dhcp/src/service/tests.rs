@@ -1,10 +1,8 @@
 //! Runs the DHCP actor on a simulated network and clock.
 
-use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
-use config::valid::{DhcpOptions, DhcpPool, DhcpServer};
 use runtime::mailbox::mailbox;
 use runtime::{MailboxSender, Subsystem};
 use wire::arp::HostAddresses;
@@ -12,21 +10,46 @@ use wire::dhcp::{MessageType, option};
 
 use super::*;
 use crate::datagram::{BROADCAST, OutgoingMessage};
+use crate::server::tests::server_with_pool;
 use crate::table::LeaseTable;
 
 const LAN: Giid = Giid(1);
 const CLIENT_MAC: MacAddr = MacAddr([2; 6]);
 const POOL_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 10);
 
-struct FakeNetwork {
-    inputs: Mailbox<Input>,
-    plan: watch::Receiver<Plan>,
-    sent: MailboxSender<Vec<u8>>,
+pub(super) struct FakeNetwork {
+    pub(super) inputs: Mailbox<Input>,
+    pub(super) plan: watch::Receiver<Plan>,
+    pub(super) sent: MailboxSender<Vec<u8>>,
+    /// The reasons for which the actor may drop packets.
+    pub(super) drops: &'static [DropReason],
+}
+
+impl crate::ClientNetwork for FakeNetwork {
+    fn cluster_name(&self) -> &'static str {
+        "lab"
+    }
+    fn allows_cluster_identifier(&self) -> bool {
+        true
+    }
+    fn uplink_health(&self, _: Giid, _: Option<Ipv4Addr>) -> crate::UplinkHealth {
+        crate::UplinkHealth::Working
+    }
+    fn listen_for_arp(&mut self, _: bool) {}
+    fn arp_replies(&self) -> Vec<(Giid, HostAddresses)> {
+        Vec::new()
+    }
 }
 
 impl Network for FakeNetwork {
     async fn next_input(&mut self) -> Input {
         self.inputs.next().await.unwrap()
+    }
+    fn try_next_request(&mut self) -> Option<(Giid, Vec<u8>)> {
+        let Input::Frame(interface, frame) = self.inputs.try_next()? else {
+            panic!("only frames may follow a frame");
+        };
+        Some((interface, frame))
     }
     fn rebuild_plan(&mut self, _: &[IpAddr]) -> Arc<Plan> {
         self.plan.get()
@@ -46,22 +69,12 @@ impl Network for FakeNetwork {
         Vec::new()
     }
     fn count_drop(&self, reason: DropReason) {
-        panic!("{reason:?}");
+        assert!(self.drops.contains(&reason), "{reason:?}");
     }
 }
 
 fn plan_with_server() -> Plan {
-    let server = DhcpServer {
-        address: "192.0.2.1/24".parse().unwrap(),
-        lease_seconds: 60,
-        name: None,
-        options: DhcpOptions::default(),
-        pools: vec![DhcpPool {
-            range: POOL_ADDRESS..=POOL_ADDRESS,
-            options: DhcpOptions::default(),
-        }],
-        assignments: BTreeMap::new(),
-    };
+    let server = server_with_pool(10, 10);
     let mut plan = Plan::default();
     plan.servers.insert(LAN, server);
     plan.uses_leases = true;
@@ -86,7 +99,12 @@ async fn dhcp_actor_is_idle_without_a_server_and_saves_a_lease_before_its_ack() 
     let ((input, inputs), (sent, mut frames)) = (mailbox(1), mailbox(1));
     let ((plans, plan), (_call, calls)) = (watch::channel(Plan::default()), mailbox(1));
     let store = LeaseStore::open(path.clone(), true, &plan.get(), Now::read(clock));
-    let network = FakeNetwork { inputs, plan, sent };
+    let network = FakeNetwork {
+        inputs,
+        plan,
+        sent,
+        drops: &[],
+    };
     let service = DhcpActor::new(network, store, calls, Outputs::default(), clock);
     let mut subsystem = Subsystem::default();
     subsystem.spawn_actor("dhcp", clock, service);

@@ -50,7 +50,8 @@ impl Grant {
 /// The assignment of an address to a host.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) struct Binding {
-    /// The version of the assignment. The node that owns the address raises it for each new assignment.
+    /// The version of the assignment. The node that owns the address raises it for each new assignment, and either node
+    /// for a new name or MAC address of the same client.
     pub(super) generation: u64,
     pub(crate) host: Host,
     /// The lease that each of the two nodes has granted under this binding.
@@ -81,6 +82,16 @@ impl Binding {
     /// Whether the host may still be using the address.
     pub(crate) fn is_live(&self, now_ms: u64) -> bool {
         self.ends_ms() > now_ms.saturating_sub(LEASE_GRACE_MS)
+    }
+
+    /// Takes the MAC address of `host`, which is the same client, and its name if it has sent one.
+    pub(super) fn update_host(&mut self, host: &Host) {
+        let is_renamed = !host.name.is_empty() && host.name != self.host.name;
+        if is_renamed {
+            self.host.name.clone_from(&host.name);
+        }
+        self.generation += u64::from(is_renamed || host.mac != self.host.mac);
+        self.host.mac = host.mac;
     }
 
     pub(super) fn release(&mut self) {

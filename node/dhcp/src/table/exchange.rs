@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use serde::{Deserialize, Serialize};
 use types::Giid;
 
+use super::uplink::ClientDetails;
 use super::{Availability, Binding, ClientLeaseRecord, Host, LeaseTable, PoolShare};
 use crate::time::{ExpiryAndTimer, Now, RemainingTimes};
 
@@ -28,6 +29,7 @@ pub struct LeaseUpdate {
         deserialize_with = "RemainingTimes::read_extension"
     )]
     remaining_times: RemainingTimes,
+    client_details: ClientDetails,
 }
 
 impl LeaseUpdate {
@@ -72,6 +74,7 @@ impl LeaseTable {
             share: self.durable.share,
             bindings,
             client_leases: self.durable.client_leases.clone(),
+            client_details: ClientDetails::of(&self.durable.client_leases),
             claims,
             completes_sync_for: self.peer_incarnation.filter(|_| is_last),
             remaining_times: RemainingTimes::default(),
@@ -99,6 +102,7 @@ impl LeaseTable {
             update.remaining_times.is_present(),
             now.monotonic_ms,
         );
+        timed.client_details.restore(&mut timed.client_leases);
         self.merge_client_leases(timed.client_leases);
         if update.completes_sync_for == Some(self.incarnation) {
             self.record_recovery_batch(true, now.monotonic_ms);

@@ -142,15 +142,12 @@ impl PairModel {
                 }
             }
             36..50 if !self.is_partitioned => {
-                let claims = Vec::from_iter(self.rng.random_bool(0.3).then_some((address, host)));
-                let update = self.tables[node].next_update(claims, now.monotonic_ms);
+                let claim = self.rng.random_bool(0.3).then_some((address, host));
+                let table = &mut self.tables[node];
+                let update = table.next_update(claim.into_iter().collect(), now.monotonic_ms);
+                let message = (node, table.incarnation, round_trip(&update), None);
                 self.save(node);
-                self.in_flight.push((
-                    node,
-                    self.tables[node].incarnation,
-                    round_trip(&update),
-                    None,
-                ));
+                self.in_flight.push(message);
             }
             50..85 if !self.is_partitioned && !self.in_flight.is_empty() => self.deliver_message(),
             85..97 => self.now_ms += self.rng.random_range(0..80_000),
@@ -313,6 +310,27 @@ fn isolated_node_renews_known_leases_and_reassigns_only_unreplicated_ones() {
         [ask(0, 0, 9), ask(0, 2, 9)],
         [Availability::Taken, Availability::Free]
     );
+}
+
+#[test]
+fn either_node_renames_a_host_and_a_request_without_a_name_keeps_it() {
+    let (mut tables, now) = (table_pair(), Now::at(START_MS));
+    for (node, sent, expected) in [
+        (0, "old", "old"),
+        (1, "new", "new"),
+        (1, "", "new"),
+        (0, "a", "a"),
+    ] {
+        let host = Host {
+            name: sent.to_owned(),
+            ..numbered_host(0)
+        };
+        tables[node].grant(pool_address(0), &host, now, 60_000);
+        synchronize_tables(&mut tables, [now; 2]);
+        for table in &tables {
+            assert_eq!(table.get(pool_address(0)).unwrap().host.name, expected);
+        }
+    }
 }
 
 #[test]

@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use types::Giid;
 
-use super::LeaseTable;
-use crate::client::Lease;
+use super::{LeaseTable, PersistentLeases};
+use crate::client::{Lease, LeaseDetails};
 use crate::time::{ExpiryAndTimer, Now, Timer};
+
+/// The tag of the extension with the [`ClientDetails`]. It follows the lease timers.
+const DETAILS_TAG: u8 = 2;
 
 /// The DHCP client's last lease on one interface, in Unix time. Of two copies, the higher version wins.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
@@ -22,6 +25,61 @@ impl ClientLeaseRecord {
     pub(super) fn expiry_and_timer(&mut self) -> ExpiryAndTimer<'_> {
         let expires_ms = self.lease.as_ref().map_or(0, |it| it.expires_ms);
         (expires_ms, &mut self.timer)
+    }
+}
+
+/// The details of the clients' leases in a peer message or the lease file. They are encoded as an extension
+/// (`types::extensions`), which the releases skip and never write.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ClientDetails(BTreeMap<Giid, LeaseDetails>);
+
+impl ClientDetails {
+    pub(super) fn of(records: &BTreeMap<Giid, ClientLeaseRecord>) -> Self {
+        let all = records.iter();
+        let all = all.filter_map(|(giid, it)| Some((*giid, it.lease.as_ref()?.details.clone())));
+        Self(all.collect())
+    }
+
+    pub(super) fn restore(self, records: &mut BTreeMap<Giid, ClientLeaseRecord>) {
+        for (interface, details) in self.0 {
+            if let Some(lease) = records.get_mut(&interface).and_then(|it| it.lease.as_mut()) {
+                lease.details = details;
+            }
+        }
+    }
+}
+
+impl Serialize for ClientDetails {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let value = postcard::to_extend(&self.0, Vec::new()).map_err(serde::ser::Error::custom)?;
+        (DETAILS_TAG, value).serialize(out)
+    }
+}
+
+impl<'de> Deserialize<'de> for ClientDetails {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        match <(u8, Vec<u8>)>::deserialize(input) {
+            Ok((DETAILS_TAG, value)) => postcard::from_bytes(&value)
+                .map(Self)
+                .map_err(serde::de::Error::custom),
+            Ok(_) | Err(_) => Ok(Self::default()),
+        }
+    }
+}
+
+impl PersistentLeases {
+    /// Appends the details of the clients' leases to the lease file `bytes`, if there is such a lease.
+    pub(crate) fn write_client_details(&self, bytes: Vec<u8>) -> postcard::Result<Vec<u8>> {
+        if self.client_leases.is_empty() {
+            return Ok(bytes);
+        }
+        postcard::to_extend(&ClientDetails::of(&self.client_leases), bytes)
+    }
+
+    /// Reads the details of the clients' leases from the `rest` of the lease file.
+    pub(crate) fn read_client_details(&mut self, rest: &[u8]) -> postcard::Result<()> {
+        postcard::from_bytes::<ClientDetails>(rest)?.restore(&mut self.client_leases);
+        Ok(())
     }
 }
 

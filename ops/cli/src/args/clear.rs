@@ -3,7 +3,8 @@
 use clap::Subcommand;
 
 use super::{
-    ClearArpArgs, ClearBgpArgs, RequestCommand, RequestOptions, RoutingRequest, StatsRequest,
+    ClearArpArgs, ClearBgpArgs, ClearLeaseArgs, DhcpRequest, RequestCommand, RequestOptions,
+    RoutingRequest, StatsRequest,
 };
 
 /// Reset counters or protocol state.
@@ -24,6 +25,11 @@ pub enum ClearCommand {
         after_help = "Examples:\n  tandem clear bgp 203.0.113.10\n  tandem clear bgp all --soft"
     )]
     Bgp(ClearBgpArgs),
+    /// End leases of the DHCP server on both nodes. The hosts are not told.
+    #[command(
+        after_help = "Examples:\n  tandem clear dhcp-lease 192.0.2.100\n  tandem clear dhcp-lease all --interface guest"
+    )]
+    DhcpLease(ClearLeaseArgs),
 }
 
 impl From<ClearCommand> for RequestCommand {
@@ -32,6 +38,7 @@ impl From<ClearCommand> for RequestCommand {
             ClearCommand::Stats(options) => Self::Stats(StatsRequest::Clear(options)),
             ClearCommand::Arp(args) => Self::Routing(RoutingRequest::ClearArp(args)),
             ClearCommand::Bgp(args) => Self::Routing(RoutingRequest::ClearBgp(args)),
+            ClearCommand::DhcpLease(args) => Self::Dhcp(DhcpRequest::ClearLease(args)),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{AlarmsRequest, DEFAULT_SOCKET, RoutingRequest, StatsRequest, Ttl};
+use super::{AlarmsRequest, DEFAULT_SOCKET, DhcpRequest, RoutingRequest, StatsRequest, Ttl};
 
 /// Run an operation on a running node.
 #[derive(Clone, Debug, Subcommand)]
@@ -27,6 +27,9 @@ pub enum RequestCommand {
     /// Control the routing stack (FRR).
     #[command(subcommand)]
     Routing(RoutingRequest),
+    /// Manage DHCP leases.
+    #[command(subcommand)]
+    Dhcp(DhcpRequest),
     /// Acknowledge alarms.
     #[command(subcommand)]
     Alarms(AlarmsRequest),
@@ -110,8 +113,12 @@ impl RequestCommand {
             Self::Routing(RoutingRequest::ClearArp(args)) => &args.options,
             Self::Routing(RoutingRequest::ClearBgp(args)) => &args.options,
             Self::Ha(HaRequest::Drill(args)) => &args.options,
+            Self::Dhcp(DhcpRequest::ClearLease(args)) => &args.options,
             Self::Cluster(ClusterRequest::Unfreeze(options))
             | Self::Alarms(AlarmsRequest::Acknowledge { options, .. })
+            | Self::Dhcp(
+                DhcpRequest::Renew { options, .. } | DhcpRequest::Release { options, .. },
+            )
             | Self::Stats(StatsRequest::Clear(options))
             | Self::Routing(RoutingRequest::Restart(options)) => options,
             Self::Cluster(ClusterRequest::DropCandidate(args)) => &args.options,

@@ -1,6 +1,6 @@
 //! Renders `show dhcp`: the DHCP role of each interface, and the leases.
 
-use proto::ops::{DhcpClient, DhcpInterface, DhcpLease, DhcpReply};
+use proto::ops::{ClearDhcpLeasesReply, DhcpClient, DhcpInterface, DhcpLease, DhcpReply};
 
 use crate::args::RowLimit;
 use crate::render::{TableBuilder, format_timestamp};
@@ -30,12 +30,25 @@ impl View for DhcpReply {
         }
         if !self.clients.is_empty() {
             parts.push(clients_table(&self.clients, options.rows));
+            parts.push(super::dhcp_client::client_details(&self.clients));
         }
         if !self.leases.is_empty() {
             parts.push(leases_table(&self.leases, options.rows));
         }
         parts.retain(|part| !part.is_empty());
         parts.join("\n")
+    }
+}
+
+impl View for ClearDhcpLeasesReply {
+    fn render_body(&self, _: ViewOptions) -> String {
+        let note = match self.replicated {
+            Some(false) => {
+                "The other node is unreachable. Dynamic addresses that it knows stay reserved until it returns.\n"
+            }
+            Some(true) | None => "",
+        };
+        format!("Leases cleared: {}\n{note}", self.cleared)
     }
 }
 

@@ -25,6 +25,7 @@ impl View for TraceReply {
             ("Service", self.service.clone()),
             ("Rule", self.rule.clone()),
             ("Route", self.route.clone()),
+            ("NAT Rule", self.nat_rule.map(|it| it.to_string())),
             ("Destination NAT", self.nat_destination.clone()),
             ("Source NAT", self.nat_source.clone()),
             ("Egress", self.egress.clone()),

@@ -148,6 +148,9 @@ async fn request_and_builtin_commands_match_transcript() {
         request cluster drop-candidate a-r4
         request routing restart
         request stats clear
+        request dhcp clear-lease 192.0.2.100
+        request dhcp renew wan
+        request dhcp release wan
         config authority tenant guest
         where --json
         show | json

@@ -2,14 +2,33 @@
 
 use std::net::IpAddr;
 
-use super::links::{Links, parse_prefix};
+use ipnet::IpNet;
+
+use super::links::{Link, Links, parse_prefix};
 use crate::statement::Statement;
 
+const ROUTE_LISTS: [&str; 2] = ["static_routes", "vrrp_instance virtual_routes"];
+
+/// A parsed keepalived route.
+struct Route<'a> {
+    destination: IpNet,
+    gateway: Option<IpAddr>,
+    link: Option<&'a Link>,
+    metric: u32,
+    is_blackhole: bool,
+}
+
 pub(super) fn convert_routes(source: &mut Statement, links: &Links, router: &mut Statement) {
-    for path in ["static_routes", "vrrp_instance virtual_routes"] {
+    let lists = ROUTE_LISTS.iter().flat_map(|path| source.find_all(path));
+    let parsed = lists
+        .flat_map(|it| &it.body)
+        .filter_map(|it| parse_route(it, links));
+    let on_link: Vec<_> = parsed.filter(|it| it.gateway.is_none()).collect();
+    for path in ROUTE_LISTS {
         for list in source.find_all_mut(path) {
             list.body.retain(|entry| {
-                let Some(route) = convert_route(entry, links) else {
+                let route = parse_route(entry, links);
+                let Some(route) = route.and_then(|it| static_route(&it, links, &on_link)) else {
                     return true;
                 };
                 let routing = router.ensure_block("routing", &["default-instance"]);
@@ -20,20 +39,24 @@ pub(super) fn convert_routes(source: &mut Statement, links: &Links, router: &mut
     }
 }
 
-/// Converts one keepalived route to a static route. `None` if it has an option that Tandem lacks, such as `table`, or
-/// leaves by an interface without a virtual address.
-fn convert_route(entry: &Statement, links: &Links) -> Option<Statement> {
+/// Parses one keepalived route. `None` if it has an option that Tandem lacks, such as `table`, or leaves by an
+/// interface without a virtual address.
+fn parse_route<'a>(entry: &Statement, links: &'a Links) -> Option<Route<'a>> {
     let (mut destination, mut gateway, mut link, mut metric, mut is_blackhole) =
         (None, None, None, 0_u32, false);
     let mut words = entry.words();
     while let Some(word) = words.next() {
         match word {
-            "to" | "no_track" => {}
+            // A gateway outside the subnets is on the route's link, with or without `onlink`.
+            "to" | "no_track" | "onlink" => {}
             // The options `src` and `scope` do not affect forwarded packets.
             "src" | "scope" => {
                 words.next()?;
             }
-            "via" | "gw" => gateway = Some(words.next()?.parse::<IpAddr>().ok()?),
+            "via" | "gw" => {
+                let address = words.find(|it| !matches!(*it, "inet" | "inet6"))?;
+                gateway = Some(address.parse::<IpAddr>().ok()?);
+            }
             "dev" => link = Some(links.get(words.next()?)?),
             "metric" => metric = words.next()?.parse().ok()?,
             "blackhole" | "prohibit" | "unreachable" => is_blackhole = true,
@@ -46,16 +69,44 @@ fn convert_route(entry: &Statement, links: &Links) -> Option<Statement> {
         "default" | "default6" => "::/0",
         other => other,
     })?;
-    let distance = metric.saturating_add(1).min(254);
-    let (destination, distance) = (destination.trunc().to_string(), distance.to_string());
+    Some(Route {
+        destination,
+        gateway,
+        link,
+        metric,
+        is_blackhole,
+    })
+}
+
+/// Converts `from` to a static route. `on_link` are the file's routes without a gateway, which may lead to its gateway.
+fn static_route(from: &Route<'_>, links: &Links, on_link: &[Route<'_>]) -> Option<Statement> {
+    let distance = from.metric.saturating_add(1).min(254).to_string();
+    let destination = from.destination.trunc().to_string();
     let mut route = Statement::new("static-route", &[&destination, &distance]);
     route.is_block = true;
-    match gateway {
-        _ if is_blackhole => route.set("blackhole", "true"),
-        Some(gateway) => route.set("next-hop", &gateway.to_string()),
-        None => {
-            route.add_block("next-hop-interface", &["a", &link?.name]);
+    let link = match from.gateway {
+        _ if from.is_blackhole => {
+            route.set("blackhole", "true");
+            None
         }
+        Some(gateway) => {
+            route.set("next-hop", &gateway.to_string());
+            let mut subnets = links
+                .values()
+                .flat_map(|it| it.addresses.iter().chain(&it.static_address));
+            let is_connected = subnets.any(|it| it.contains(&gateway));
+            let covering = on_link
+                .iter()
+                .filter(|it| it.destination.contains(&gateway));
+            let closest = covering.max_by_key(|it| it.destination.prefix_len());
+            from.link
+                .or(closest.and_then(|it| it.link))
+                .filter(|_| !is_connected)
+        }
+        None => Some(from.link?),
+    };
+    if let Some(link) = link {
+        route.add_block("next-hop-interface", &["a", &link.name]);
     }
     Some(route)
 }

@@ -1,6 +1,9 @@
 //! Converts the routes, peers and routing protocols of an SSR router.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
 
 use super::filter::require_review;
 use super::route_policy::RoutePolicies;
@@ -14,9 +17,13 @@ pub(super) fn convert_routing(
 ) {
     convert_peers(router);
     write_probe_defaults(router);
+    let subnets = connected_subnets(router);
     for routing in router.find_all_mut("routing") {
         for route in routing.find_all_mut("static-route") {
-            if route.child("next-hop").is_some() {
+            let gateway = route.child_value("next-hop").map(str::parse::<IpAddr>);
+            // Only a gateway outside the subnets, such as a link-local one, needs the interface.
+            let is_outside = |ip: IpAddr| subnets.iter().all(|it| !it.contains(&ip));
+            if gateway.is_some_and(|it| !it.is_ok_and(is_outside)) {
                 let removed = route.take("next-hop-interface");
                 report.note_dropped(&removed, "the next-hop determines the interface");
             }
@@ -175,4 +182,16 @@ fn flatten_families(parent: &mut Statement) {
         family.take("afi-safi");
         parent.body.append(&mut family.body);
     }
+}
+
+fn connected_subnets(router: &Statement) -> Vec<IpNet> {
+    let subnet = |address: &Statement| {
+        let ip = address
+            .child_value("ip-address")
+            .unwrap_or(address.first_arg());
+        let length = address.child_value("prefix-length")?;
+        IpNet::new(ip.parse().ok()?, length.parse().ok()?).ok()
+    };
+    let addresses = router.find_all("node device-interface network-interface address");
+    addresses.into_iter().filter_map(subnet).collect()
 }

@@ -3,6 +3,8 @@
 use types::ClusterVersion;
 
 use super::{Branch, ChangeImpact, DESCRIPTION, Item, Kind, Leaf};
+use crate::keyword::{Keyword, keywords};
+use crate::valid::BootClient;
 
 /// Whether a network-interface runs a DHCP client to get its IPv4 address.
 pub static DHCP_CLIENT: Leaf = Leaf::v16(
@@ -40,8 +42,12 @@ pub static DNS_SERVER: Leaf = Leaf::v16(
 /// The `dns` container, which lists the upstream DNS resolvers.
 pub static DNS: Branch = Branch::container(
     "dns",
-    &[Item::Leaf(&DNS_SERVER)],
-    "The resolvers for the DNS forwarder and for DHCP clients.",
+    &[
+        Item::Leaf(&DNS_SERVER),
+        Item::Branch(&super::dns::DNS_DOMAIN),
+        Item::Branch(&super::dns::DNS_RECORD),
+    ],
+    "The resolvers for the DNS forwarder and for DHCP clients, and the forwarder's own names.",
 )
 .since(ClusterVersion::V16);
 
@@ -59,6 +65,14 @@ pub static MAX_LEASE_TIME: Leaf = Leaf::v16(
     "The duration of a DHCP lease.",
 )
 .default_with_unit("86400", "s");
+
+/// The number of dynamic leases that one Ethernet source address may hold.
+pub static MAX_LEASES_PER_HOST: Leaf = Leaf::new(
+    "max-leases-per-host",
+    Kind::number(1, 65_536),
+    "The dynamic leases for one Ethernet source address; by default, no more than remain free.",
+)
+.since(ClusterVersion::V17);
 
 /// The default routers that the DHCP server offers (option 3).
 pub static ROUTERS: Leaf = Leaf::v16(
@@ -183,6 +197,60 @@ pub static CUSTOM: Branch = Branch::list(
 )
 .since(ClusterVersion::V16);
 
+/// The server from which clients load their boot file (`siaddr`).
+pub static NEXT_SERVER: Leaf = Leaf::new(
+    "next-server",
+    Kind::Address,
+    "The TFTP server from which clients load their boot file.",
+)
+.since(ClusterVersion::V17);
+
+/// The boot file of the clients that match no `boot-client`.
+pub static BOOT_FILE: Leaf = Leaf::new(
+    "boot-file",
+    Kind::Text,
+    "The file name or URL for network boot, unless a boot-client matches.",
+)
+.since(ClusterVersion::V17);
+
+impl Keyword for BootClient {
+    const WORDS: &[(&str, Self)] = &[
+        ("bios", Self::Bios),
+        ("uefi-x86", Self::UefiX86),
+        ("uefi-x64", Self::UefiX64),
+        ("uefi-arm64", Self::UefiArm64),
+        ("uefi-x64-http", Self::UefiX64Http),
+        ("uefi-arm64-http", Self::UefiArm64Http),
+        ("ipxe", Self::Ipxe),
+    ];
+}
+
+/// Key of a `boot-client` entry: the firmware or boot loader.
+pub static BOOT_CLIENT_TYPE: Leaf = Leaf::new(
+    "type",
+    Kind::Choice(keywords::<BootClient>),
+    "The client's firmware or boot loader.",
+)
+.since(ClusterVersion::V17);
+
+/// The boot file of a `boot-client` entry.
+pub static CLIENT_BOOT_FILE: Leaf = Leaf::new(
+    "boot-file",
+    Kind::Text,
+    "The file name or URL for these clients.",
+)
+.since(ClusterVersion::V17)
+.required();
+
+/// The boot file for one type of firmware or boot loader.
+pub static BOOT_CLIENT: Branch = Branch::list(
+    "boot-client",
+    &[&BOOT_CLIENT_TYPE],
+    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&CLIENT_BOOT_FILE)],
+    "The network boot file for one type of client.",
+)
+.since(ClusterVersion::V17);
+
 /// Builds a list of schema items: the given ones, followed by those of the DHCP options.
 macro_rules! with_options {
     ($($item:expr),* $(,)?) => {
@@ -195,6 +263,9 @@ macro_rules! with_options {
             Item::Leaf(&$crate::schema::dhcp::POP_SERVER),
             Item::Leaf(&$crate::schema::dhcp::DOMAIN_NAME),
             Item::Leaf(&$crate::schema::dhcp::INTERFACE_MTU),
+            Item::Leaf(&$crate::schema::dhcp::NEXT_SERVER),
+            Item::Leaf(&$crate::schema::dhcp::BOOT_FILE),
+            Item::Branch(&$crate::schema::dhcp::BOOT_CLIENT),
             Item::Branch(&$crate::schema::dhcp::CLIENT_ROUTE),
             Item::Branch(&$crate::schema::dhcp::CUSTOM),
         ]
@@ -216,6 +287,14 @@ pub static CLIENT_IDENTIFIER: Leaf = Leaf::v16(
     "The host's client identifier, as text or as hexadecimal bytes with colons.",
 );
 
+/// The name of the host of a static DHCP assignment.
+pub static ASSIGNED_HOST_NAME: Leaf = Leaf::new(
+    "host-name",
+    Kind::Name,
+    "The host's name in DHCP replies and in the domain-name; no client can take it.",
+)
+.since(ClusterVersion::V17);
+
 /// An address that the DHCP server reserves for one host.
 pub static STATIC_ASSIGNMENT: Branch = Branch::list(
     "static-assignment",
@@ -223,7 +302,8 @@ pub static STATIC_ASSIGNMENT: Branch = Branch::list(
     with_options![
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&LINK_LAYER_ADDRESS),
-        Item::Leaf(&CLIENT_IDENTIFIER)
+        Item::Leaf(&CLIENT_IDENTIFIER),
+        Item::Leaf(&ASSIGNED_HOST_NAME)
     ],
     "An address that the DHCP server reserves for one host.",
 )
@@ -256,6 +336,7 @@ pub const DHCP_SERVER: &str = "dhcp-server";
 pub static SERVER_ITEMS: &[Item] = with_options![
     Item::Leaf(&SERVER_NAME),
     Item::Leaf(&MAX_LEASE_TIME),
+    Item::Leaf(&MAX_LEASES_PER_HOST),
     Item::Branch(&ADDRESS_POOL),
     Item::Branch(&STATIC_ASSIGNMENT)
 ];

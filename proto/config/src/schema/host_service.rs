@@ -61,6 +61,7 @@ pub static ADDRESS_HOST_SERVICE: Branch = Branch::list(
         Item::Branch(&ACCESS_POLICY),
         Item::Leaf(&dhcp::SERVER_NAME),
         Item::Leaf(&dhcp::MAX_LEASE_TIME),
+        Item::Leaf(&dhcp::MAX_LEASES_PER_HOST),
         Item::Branch(&dhcp::ADDRESS_POOL),
         Item::Branch(&dhcp::STATIC_ASSIGNMENT),
     ],

@@ -188,12 +188,21 @@ pub static PREFIX_LENGTH: Leaf = Leaf::affecting_interface(
 .required()
 .unit("bits");
 
-/// The default gateway in the address's subnet.
+/// The default gateway of an address.
 pub static GATEWAY: Leaf = Leaf::affecting_sessions(
     "gateway",
     Kind::Address,
     "The neighbour for service-routes that leave here without a gateway-ip.",
 );
+
+/// Whether a gateway outside the interface's subnets is accepted.
+pub static GATEWAY_ON_LINK: Leaf = Leaf::affecting_sessions(
+    "gateway-on-link",
+    Kind::Flag,
+    "Accept a gateway that is on this link but outside the subnet. Not needed for a link-local gateway, or with a /32 or /128 address.",
+)
+.default("false")
+.since(ClusterVersion::V17);
 
 /// The node's own, non-virtual address on a shared interface.
 pub static UTILITY_IP_ADDRESS: Leaf = Leaf::affecting_interface(
@@ -210,6 +219,7 @@ pub static ADDRESS: Branch = Branch::list(
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&PREFIX_LENGTH),
         Item::Leaf(&GATEWAY),
+        Item::Leaf(&GATEWAY_ON_LINK),
         Item::Leaf(&UTILITY_IP_ADDRESS),
         Item::Branch(&ADDRESS_HOST_SERVICE),
     ],
@@ -300,8 +310,10 @@ pub static NETWORK_INTERFACE: Branch = Branch::list(
         Item::Leaf(&MTU),
         Item::Leaf(&ENFORCED_MSS),
         Item::Leaf(&DHCP_CLIENT),
+        Item::Branch(&super::dhcp_client::CLIENT_SETTINGS),
         Item::Leaf(&DHCP_RELAY),
         Item::Leaf(&DNS_FORWARDER),
+        Item::Leaf(&super::mdns::MDNS_RELAY),
         Item::Leaf(&INTERFACE_TENANT),
         Item::Leaf(&SOURCE_NAT),
         Item::Leaf(&super::nat::EGRESS_POOL),

@@ -1,11 +1,30 @@
-//! Schema of port forwards, 1:1 NAT and source NAT pools.
+//! Schema of port forwards, 1:1 NAT, source NAT pools and NAT rules.
 
 use types::ClusterVersion;
 
 use super::authority::NAME;
-use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
+use super::{Branch, DESCRIPTION, Item, Kind, Leaf, firewall};
 use crate::keyword::{Keyword, keywords};
-use crate::valid::PoolType;
+use crate::valid::{NatAction, PoolType, PortMode};
+
+/// The maximum number of enabled NAT rules of a router.
+pub const MAX_NAT_RULES: usize = 1_000;
+
+impl Keyword for NatAction {
+    const WORDS: &[(&str, Self)] = &[
+        ("no-nat", Self::NoNat),
+        ("source-nat", Self::SourceNat),
+        ("redirect", Self::Redirect),
+    ];
+}
+
+impl Keyword for PortMode {
+    const WORDS: &[(&str, Self)] = &[
+        ("keep", Self::Keep),
+        ("static", Self::Static),
+        ("random", Self::Random),
+    ];
+}
 
 impl Keyword for PoolType {
     const WORDS: &[(&str, Self)] = &[("static", Self::Static), ("dynamic", Self::Dynamic)];
@@ -110,3 +129,62 @@ pub static BIDIRECTIONAL_NAT: Branch = Branch::list(
     "1:1 NAT for hosts behind this interface. Inbound sessions need a service for the local address.",
 )
 .since(ClusterVersion::V16);
+
+const fn rule_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
+    Leaf::affecting_sessions(name, kind, help).since(ClusterVersion::V17)
+}
+
+/// What a NAT rule does with a matching flow.
+pub static NAT_ACTION: Leaf = rule_leaf(
+    "action",
+    Kind::Choice(keywords::<NatAction>),
+    "Leave the source as it is (no-nat), translate it (source-nat), or deliver the flow to the router's own service (redirect).",
+)
+.required();
+
+/// The source address that a `source-nat` rule gives its flows.
+pub static TO_ADDRESS: Leaf = rule_leaf(
+    "to-address",
+    Kind::Address,
+    "For source-nat: the source address. If omitted, the one that applies without the rule, or else the egress interface's.",
+);
+
+/// How a `source-nat` rule chooses source ports.
+pub static PORT_MODE: Leaf = rule_leaf(
+    "port-mode",
+    Kind::Choice(keywords::<PortMode>),
+    "For source-nat: keep the source port if no other host uses it (keep), also if one uses it for another destination (static), or never (random).",
+)
+.default("keep");
+
+/// The router's port to which a `redirect` rule delivers its flows.
+pub static TO_PORT: Leaf = rule_leaf(
+    "to-port",
+    Kind::number(1, 65_535),
+    "For redirect: the port of the router's service. If omitted, the destination port.",
+);
+
+/// A numbered NAT rule, with its conditions and action.
+pub static NAT_RULE: Branch = Branch::list(
+    "nat-rule",
+    &[&firewall::RULE_NUMBER],
+    &[
+        Item::Leaf(&DESCRIPTION),
+        Item::Leaf(&firewall::RULE_ENABLED),
+        Item::Leaf(&firewall::TENANT),
+        Item::Leaf(&firewall::INGRESS_INTERFACE),
+        Item::Leaf(&firewall::EGRESS_INTERFACE),
+        Item::Leaf(&firewall::SOURCE),
+        Item::Leaf(&firewall::DESTINATION),
+        Item::Leaf(&firewall::PROTOCOL),
+        Item::Leaf(&firewall::SOURCE_PORT),
+        Item::Leaf(&firewall::DESTINATION_PORT),
+        Item::Leaf(&firewall::ICMP_TYPE),
+        Item::Leaf(&NAT_ACTION),
+        Item::Leaf(&TO_ADDRESS),
+        Item::Leaf(&PORT_MODE),
+        Item::Leaf(&TO_PORT),
+    ],
+    "A translation for the flows that meet all its conditions. Redirects come first, and see the original destination; then the first other match decides.",
+)
+.since(ClusterVersion::V17);

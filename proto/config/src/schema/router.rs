@@ -40,7 +40,7 @@ pub static MEMBER: Branch = Branch::list(
 pub static TRACK_ADDRESS: Leaf = Leaf::causing_failover(
     "ip-address",
     Kind::Address,
-    "The neighbour, in a subnet of a shared interface of the group; both nodes probe it by ARP or \
+    "The neighbour, in a subnet of a shared interface of the group or a gateway of one; both nodes probe it by ARP or \
      Neighbor Discovery. With gateway-ip any host.",
 );
 
@@ -279,6 +279,7 @@ pub static NEXT_HOP: Branch = Branch::list(
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&GATEWAY_IP),
+        Item::Leaf(&super::interface::GATEWAY_ON_LINK),
         Item::Leaf(&super::nat::NEXT_HOP_NAT_POOL),
     ],
     "Deliver through a network-interface; one half of a shared one implies the other. New sessions use the first live next-hop.",
@@ -298,6 +299,8 @@ pub static SERVICE_ROUTE: Branch = Branch::list(
         Item::Leaf(&super::service_path::ROUTE_VECTOR),
         Item::Leaf(&super::service_path::ROUTE_WEIGHT),
         Item::Leaf(&super::service_path::ROUTE_TENANT),
+        Item::Leaf(&super::service_path::FAILBACK),
+        Item::Leaf(&super::service_path::FAILBACK_DELAY),
         Item::Branch(&NEXT_HOP),
         Item::Branch(&ROUTE_PEER),
         Item::Branch(&super::service_path::REACHABILITY),
@@ -325,6 +328,7 @@ pub static ROUTER: Branch = Branch::list(
         Item::Branch(&SERVICE_ROUTE),
         Item::Branch(&super::service_path::PROBE_PROFILE),
         Item::Branch(&super::nat::NAT_POOL),
+        Item::Branch(&super::nat::NAT_RULE),
         Item::Branch(&super::sessions::SESSIONS),
         Item::Branch(&ROUTING),
         Item::Branch(&HA),

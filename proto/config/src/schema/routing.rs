@@ -28,7 +28,7 @@ pub static DISTANCE: Leaf = Leaf::affecting_sessions(
 pub static STATIC_NEXT_HOP: Leaf = Leaf::affecting_sessions(
     "next-hop",
     Kind::Address,
-    "The neighbour that gets the packets; it must be in the subnet of an interface, unless the route is recursive.",
+    "The neighbour that gets the packets; it must be in the subnet of an interface, unless the route is recursive or has a next-hop-interface.",
 );
 
 /// Whether a static route's next hop is resolved through other routes.
@@ -55,12 +55,12 @@ pub static HOP_INTERFACE_NODE: Leaf = Leaf::affecting_sessions(
     "The node that has the network-interface.",
 );
 
-/// The egress interface of a static route whose destinations are on-link.
+/// The egress interface of a static route whose gateway or destinations are on-link.
 pub static NEXT_HOP_INTERFACE: Branch = Branch::list(
     "next-hop-interface",
     &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
     &[Item::Leaf(&DESCRIPTION)],
-    "The destinations are neighbours on this interface's link; one entry for each node.",
+    "The next-hop is on this interface's link, or without one the destinations are; one entry for each node.",
 );
 
 /// A static route.
@@ -75,7 +75,7 @@ pub static STATIC_ROUTE: Branch = Branch::list(
         Item::Branch(&NEXT_HOP_INTERFACE),
         Item::Leaf(&BLACKHOLE),
     ],
-    "A static route: next-hop, next-hop-interface or blackhole, exactly one of them.",
+    "A static route: next-hop, next-hop-interface or both, or else blackhole.",
 );
 
 /// Key of the `routing` entry; always `default-instance`.

@@ -37,6 +37,24 @@ pub static ROUTE_WEIGHT: Leaf = Leaf::v16_affecting_sessions(
 /// The tenants for which a service-route is reserved.
 pub static ROUTE_TENANT: Leaf = Leaf::v16_affecting_sessions("tenant", Kind::DottedName, "Reserve the route for this tenant and its children, which then use only routes that name them; repeat the line for several.").list();
 
+/// Whether open sessions leave a service-route when a preferred path has returned.
+pub static FAILBACK: Leaf = Leaf::affecting_sessions(
+    "failback",
+    Kind::Flag,
+    "End the translated sessions on this route when a preferred path is up again, so that they reopen there. For metered uplinks.",
+)
+.default("false")
+.since(ClusterVersion::V17);
+
+/// How long a preferred path must be up before sessions leave a service-route with `failback`.
+pub static FAILBACK_DELAY: Leaf = Leaf::affecting_sessions(
+    "failback-delay",
+    Kind::number(0, 86_400),
+    "With failback, how long the preferred path must have been up. New sessions do not wait.",
+)
+.default_with_unit("10", "s")
+.since(ClusterVersion::V17);
+
 /// Whether all sessions of one source address take the same service-route.
 pub static SOURCE_AFFINITY: Leaf = Leaf::v16_affecting_sessions(
     "source-affinity",

@@ -47,6 +47,8 @@ pub struct DhcpServer {
     pub address: Ipv4Net,
     /// The DHCP lease time in seconds.
     pub lease_seconds: u32,
+    /// The number of dynamic leases that one Ethernet source address may hold; `None` if it depends on the free addresses.
+    pub max_leases_per_host: Option<u32>,
     /// The server name in the `sname` field of DHCP replies.
     pub name: Option<Name>,
     /// The DHCP options for all clients of the subnet.
@@ -71,6 +73,8 @@ pub struct DhcpPool {
 pub struct DhcpAssignment {
     /// The MAC address or client identifier of the host that gets the address.
     pub host: DhcpHost,
+    /// The host's name, which replaces the one that it sends.
+    pub host_name: Option<Name>,
     /// Options that override the server's, including those of an enclosing pool.
     pub options: DhcpOptions,
 }
@@ -84,6 +88,25 @@ pub enum DhcpHost {
     Identifier(Vec<u8>),
 }
 
+/// The firmware or boot loader of a client that boots from the network.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum BootClient {
+    /// PXE on a PC BIOS.
+    Bios,
+    /// PXE on 32-bit x86 UEFI.
+    UefiX86,
+    /// PXE on x86-64 UEFI.
+    UefiX64,
+    /// PXE on 64-bit ARM UEFI.
+    UefiArm64,
+    /// HTTP boot on x86-64 UEFI.
+    UefiX64Http,
+    /// HTTP boot on 64-bit ARM UEFI.
+    UefiArm64Http,
+    /// The boot loader with the user class `iPXE`, on any firmware.
+    Ipxe,
+}
+
 /// The DHCP options that the server sends to clients.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct DhcpOptions {
@@ -93,6 +116,12 @@ pub struct DhcpOptions {
     pub domain_name: Option<Name>,
     /// The interface MTU (option 26).
     pub mtu: Option<u16>,
+    /// The boot server (`siaddr`).
+    pub next_server: Option<Ipv4Addr>,
+    /// The boot file of the clients without an entry in `boot_files`.
+    pub boot_file: Option<String>,
+    /// The boot file for each type of client.
+    pub boot_files: BTreeMap<BootClient, String>,
     /// The classless static routes (option 121): the gateway for each prefix.
     pub routes: BTreeMap<Ipv4Net, Ipv4Addr>,
     /// The encoded values of custom DHCP options, by option code.
@@ -105,6 +134,12 @@ impl DhcpOptions {
         merged.address_lists.extend(inner.address_lists);
         merged.domain_name = inner.domain_name.or(merged.domain_name);
         merged.mtu = inner.mtu.or(merged.mtu);
+        merged.next_server = inner.next_server.or(merged.next_server);
+        if inner.boot_file.is_some() {
+            merged.boot_file = inner.boot_file;
+            merged.boot_files.clear();
+        }
+        merged.boot_files.extend(inner.boot_files);
         merged.routes.extend(inner.routes);
         merged.custom.extend(inner.custom);
         merged
@@ -120,12 +155,38 @@ impl DhcpServer {
 
     /// The options for `address`: the server's, overridden by those of its assignment or pool.
     pub fn options_for(&self, address: Ipv4Addr) -> DhcpOptions {
-        let pool = self.pools.iter().find(|it| it.range.contains(&address));
-        let assigned = self.assignments.get(&address).map(|it| &it.options);
-        match assigned.or(pool.map(|it| &it.options)) {
+        match self.inner_options(address) {
             Some(inner) => self.options.overridden_by(inner),
             None => self.options.clone(),
         }
+    }
+
+    /// The domain name in the options for `address`.
+    pub fn domain_name_for(&self, address: Ipv4Addr) -> Option<&Name> {
+        let inner = self.inner_options(address);
+        let inner = inner.and_then(|it| it.domain_name.as_ref());
+        inner.or(self.options.domain_name.as_ref())
+    }
+
+    /// The `host-name` of the static assignment of `address`.
+    pub fn host_name_for(&self, address: Ipv4Addr) -> Option<&Name> {
+        self.assignments.get(&address)?.host_name.as_ref()
+    }
+
+    /// The number of addresses for which [`DhcpServer::is_dynamic`] holds.
+    pub fn pool_size(&self) -> u64 {
+        let size = |pool: &DhcpPool| {
+            let all = u64::from(pool.range.end().to_bits() - pool.range.start().to_bits()) + 1;
+            all - self.assignments.range(pool.range.clone()).count() as u64
+        };
+        let pools = self.pools.iter().filter(|it| !it.range.is_empty());
+        pools.map(size).sum()
+    }
+
+    fn inner_options(&self, address: Ipv4Addr) -> Option<&DhcpOptions> {
+        let pool = self.pools.iter().find(|it| it.range.contains(&address));
+        let assigned = self.assignments.get(&address).map(|it| &it.options);
+        assigned.or(pool.map(|it| &it.options))
     }
 
     /// The result of [`DhcpServer::options_for`] for each pool, each assignment and the subnet.

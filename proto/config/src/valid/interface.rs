@@ -110,8 +110,14 @@ pub struct NetworkInterface {
     pub mtu: u16,
     /// Whether the interface is a DHCP client, relay or server.
     pub dhcp: super::Dhcp,
+    /// The settings of the DHCP client; the defaults if the interface has none.
+    pub dhcp_client: super::DhcpClient,
     /// Whether the DNS forwarder answers queries on this interface.
     pub dns_forwarder: bool,
+    /// The interface's mDNS relay groups. Messages pass between interfaces that have one in common.
+    pub mdns_groups: Vec<Name>,
+    /// The router's DNS resolvers that come from this interface's DHCP lease.
+    pub leased_resolvers: Vec<std::net::IpAddr>,
     /// The tenant of traffic received on this interface; `None` is the global tenant.
     pub tenant: Option<Name>,
     /// The neighborhoods of the interface, in which tenants are identified by source address.
@@ -136,6 +142,7 @@ pub struct NetworkInterface {
 pub struct Address {
     /// Address, subnet and, on a shared interface, this node's own address.
     pub interface: InterfaceAddress,
-    /// The gateway for sessions that leave by this interface without a next hop of their own.
+    /// The gateway for sessions that leave by this interface without a next hop of their own. It is on the link, but
+    /// may be link-local or outside the subnet.
     pub gateway: Option<IpAddr>,
 }

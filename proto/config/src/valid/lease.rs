@@ -7,35 +7,46 @@ use ipnet::{IpNet, Ipv4Net};
 use types::{Giid, InterfaceAddress};
 
 use super::{
-    Address, Dhcp, ForwardingMethod, NetworkInterface, NodeInterface, Router, StaticRoute,
-    StaticTarget, Valid,
+    Address, Dhcp, ForwardingMethod, NetworkInterface, NodeInterface, Router, ServiceRoute,
+    StaticRoute, StaticTarget, Valid,
 };
 
-/// The administrative distance of a default route from a DHCP lease, which ranks below routes of BGP and OSPF.
+/// The administrative distance of a route from a DHCP lease, which ranks below routes of BGP and OSPF.
 const LEASED_ROUTE_DISTANCE: u8 = 210;
 
-/// The address, gateway and resolvers that a DHCP client has leased.
-#[derive(Clone, Debug, Eq, PartialEq)]
+/// The smallest MTU that a lease can set, as for the `mtu` leaf. Some cable modems name 576 by mistake.
+const MIN_LEASED_MTU: u16 = 1_280;
+
+/// The classless static routes of a lease: the gateway of each prefix, or `None` if it is on the link.
+pub type LeasedRoutes = BTreeMap<Ipv4Net, Option<Ipv4Addr>>;
+
+/// The address and settings that a DHCP client has leased.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct LeasedAddress {
     /// The leased address and its prefix length.
     pub address: Ipv4Net,
-    /// The default gateway from the lease, which is in the leased subnet.
+    /// The default gateway from the lease, which may be outside the leased subnet.
     pub gateway: Option<Ipv4Addr>,
     /// The DNS resolvers from the lease.
     pub resolvers: Vec<Ipv4Addr>,
+    /// The routes from the lease, other than the one through `gateway`.
+    pub routes: LeasedRoutes,
+    /// The interface MTU from the lease.
+    pub mtu: Option<u16>,
 }
 
 impl Valid {
     /// Returns a copy of the configuration in which the DHCP clients of `router` have their leased addresses, gateways,
-    /// default routes and resolvers. A lease that overlaps another subnet of its node is left out.
+    /// routes, MTUs and resolvers. A lease that overlaps another subnet of its node is left out.
     #[must_use]
     pub fn with_leases(&self, router: &str, leases: &BTreeMap<Giid, LeasedAddress>) -> Self {
         let mut valid = self.clone();
         let routers = valid.routers.iter_mut();
         for router in routers.filter(|it| it.name.as_str() == router) {
             let learns_resolvers = router.resolvers.is_empty();
+            let internal = router.configured_prefixes();
             for (giid, lease) in leases {
-                let via = router.add_leased_address(*giid, lease);
+                let via = router.add_leased_address(*giid, lease, learns_resolvers);
                 if via.is_empty() {
                     continue;
                 }
@@ -44,9 +55,7 @@ impl Valid {
                         .resolvers
                         .extend(lease.resolvers.iter().copied().map(IpAddr::V4));
                 }
-                if let Some(gateway) = lease.gateway {
-                    router.add_leased_gateway(gateway, via);
-                }
+                router.add_leased_routes(lease, &via, &internal);
             }
         }
         valid
@@ -62,9 +71,72 @@ impl Router {
             .flat_map(|device| &device.network_interfaces)
     }
 
+    /// Whether `interface` translates to its IPv4 address, but no route or gateway leads through it.
+    pub fn is_uplink_without_route(&self, interface: &NetworkInterface) -> bool {
+        let is_here = |via: &NodeInterface| via.giid == interface.giid;
+        let is_static_route_here = |route: &StaticRoute| match &route.target {
+            StaticTarget::Gateway { via, .. } | StaticTarget::OnLink(via) => {
+                via.iter().any(is_here)
+            }
+            StaticTarget::Recursive(_) => true,
+            StaticTarget::Blackhole => false,
+        };
+        let has_gateway_here = |route: &ServiceRoute| match &route.delivery {
+            ForwardingMethod::NextHops(hops) => {
+                let mut with_gateway = hops.iter().filter(|it| it.gateway_v4.is_some());
+                with_gateway.any(|it| is_here(&it.via))
+            }
+            ForwardingMethod::LearnedRoutes | ForwardingMethod::Peers(_) => false,
+        };
+        let statics = self.static_routes.iter();
+        let mut statics = statics.filter(|it| it.prefix.addr().is_ipv4());
+        let mut addresses = interface.addresses.iter();
+        interface.source_nat
+            && self.protocols.is_none()
+            && addresses.any(|it| it.interface.ip.is_ipv4())
+            && !statics.any(is_static_route_here)
+            && !self.service_routes.iter().any(has_gateway_here)
+    }
+
+    /// The subnets of all interfaces, and the prefixes of the static routes other than default routes.
+    fn configured_prefixes(&self) -> Vec<IpNet> {
+        let addresses = self.all_interfaces().flat_map(|it| &it.addresses);
+        let subnets = addresses.filter_map(|it| it.interface.subnet());
+        let routed = self.static_routes.iter().map(|it| it.prefix);
+        subnets
+            .chain(routed.filter(|it| it.prefix_len() > 0))
+            .collect()
+    }
+
+    /// Whether a static IPv4 default route drops its traffic, or passes it to the node's Linux, as for a tunnel.
+    fn has_internal_default_route(&self) -> bool {
+        let devices = || self.nodes.iter().flat_map(|it| &it.device_interfaces);
+        let is_host_interface = |via: &NodeInterface| {
+            let hosts = devices().filter(|it| it.host_device.is_some());
+            let mut interfaces = hosts.flat_map(|it| &it.network_interfaces);
+            interfaces.any(|it| it.giid == via.giid)
+        };
+        let routes = self.static_routes.iter();
+        let mut defaults = routes.filter(|it| {
+            it.prefix == IpNet::V4(Ipv4Net::default()) && it.distance < LEASED_ROUTE_DISTANCE
+        });
+        defaults.any(|route| match &route.target {
+            StaticTarget::Gateway { via, .. } | StaticTarget::OnLink(via) => {
+                via.iter().any(is_host_interface)
+            }
+            StaticTarget::Blackhole => true,
+            StaticTarget::Recursive(_) => false,
+        })
+    }
+
     /// Adds the leased address to the DHCP client interface `giid` on each node, and returns the interfaces that got
     /// it.
-    fn add_leased_address(&mut self, giid: Giid, lease: &LeasedAddress) -> Vec<NodeInterface> {
+    fn add_leased_address(
+        &mut self,
+        giid: Giid,
+        lease: &LeasedAddress,
+        learns_resolvers: bool,
+    ) -> Vec<NodeInterface> {
         let (net, mut via) = (IpNet::V4(lease.address), Vec::new());
         for node in &mut self.nodes {
             let devices = node.device_interfaces.iter_mut();
@@ -84,6 +156,14 @@ impl Router {
                     },
                     gateway: lease.gateway.map(IpAddr::V4),
                 });
+                let mtu = lease.mtu.filter(|it| *it >= MIN_LEASED_MTU);
+                if let Some(mtu) = mtu.filter(|_| interface.dhcp_client.uses_mtu) {
+                    interface.mtu = interface.mtu.min(mtu);
+                }
+                if learns_resolvers {
+                    let resolvers = lease.resolvers.iter().copied();
+                    interface.leased_resolvers = resolvers.map(IpAddr::V4).collect();
+                }
                 via.push(NodeInterface {
                     node: node.name.clone(),
                     interface: interface.name.clone(),
@@ -94,22 +174,46 @@ impl Router {
         via
     }
 
-    fn add_leased_gateway(&mut self, gateway: Ipv4Addr, via: Vec<NodeInterface>) {
+    /// Adds the gateway and routes of `lease` on the interfaces `via`. A route into an `internal` prefix is left out, so
+    /// that a provider cannot divert that traffic.
+    fn add_leased_routes(
+        &mut self,
+        lease: &LeasedAddress,
+        via: &[NodeInterface],
+        internal: &[IpNet],
+    ) {
+        let uses_routes = self
+            .all_interfaces()
+            .any(|it| it.dhcp_client.uses_routes && via.iter().any(|via| via.giid == it.giid));
+        let mut routes = lease.routes.clone();
+        routes.retain(|prefix, _| {
+            let is_internal = internal.iter().any(|it| it.contains(&IpNet::V4(*prefix)));
+            (uses_routes || prefix.prefix_len() == 0) && !is_internal
+        });
         for route in &mut self.service_routes {
             if let ForwardingMethod::NextHops(hops) = &mut route.delivery {
-                for hop in hops.iter_mut().filter(|hop| via.contains(&hop.via)) {
-                    hop.gateway_v4.get_or_insert(gateway);
+                let hops = hops.iter_mut();
+                for hop in hops.filter(|it| it.gateway_v4.is_none() && via.contains(&it.via)) {
+                    hop.gateway_v4 = lease.gateway;
+                    hop.leased_routes.clone_from(&routes);
                 }
             }
         }
-        self.static_routes.push(StaticRoute {
-            prefix: Ipv4Net::default().into(),
-            distance: LEASED_ROUTE_DISTANCE,
-            target: StaticTarget::Gateway {
-                gateway: gateway.into(),
-                via,
-            },
-            is_tracked: false,
-        });
+        if self.has_internal_default_route() {
+            routes.retain(|prefix, _| prefix.prefix_len() == 0);
+        }
+        routes.extend(lease.gateway.map(|it| (Ipv4Net::default(), Some(it))));
+        for (prefix, gateway) in routes {
+            let via = via.to_vec();
+            self.static_routes.push(StaticRoute {
+                prefix: prefix.into(),
+                distance: LEASED_ROUTE_DISTANCE,
+                target: match gateway.map(IpAddr::V4) {
+                    Some(gateway) => StaticTarget::Gateway { gateway, via },
+                    None => StaticTarget::OnLink(via),
+                },
+                is_tracked: false,
+            });
+        }
     }
 }

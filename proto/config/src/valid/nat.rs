@@ -1,7 +1,11 @@
-//! Validated source NAT pools and 1:1 mappings.
+//! Validated source NAT pools, 1:1 mappings and NAT rules.
+
+use std::net::IpAddr;
 
 use ipnet::IpNet;
 use types::Name;
+
+use super::FlowConditions;
 
 /// A source NAT pool.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -30,7 +34,7 @@ pub struct PoolEntry {
 pub enum PoolType {
     /// A session keeps its source port unless that is taken.
     Static,
-    /// Ports are allocated from port blocks.
+    /// Ports are chosen as for the address of an interface.
     Dynamic,
 }
 
@@ -44,4 +48,44 @@ pub struct BidirectionalNat {
     pub remote: IpNet,
     /// The network-interface on which sources are translated, if one is named.
     pub egress: Option<Name>,
+}
+
+/// A numbered NAT rule, with its conditions and action.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct NatRule {
+    /// The rule's number; rules with lower numbers are evaluated first.
+    pub number: u32,
+    /// The conditions that a flow must meet. A redirect matches the destination before translation.
+    pub conditions: FlowConditions,
+    /// What the rule does with a matching flow.
+    pub action: NatAction,
+    /// The source address of a `source-nat` rule, which then matches only flows of that family.
+    pub to_address: Option<IpAddr>,
+    /// How a `source-nat` rule chooses source ports.
+    pub port_mode: PortMode,
+    /// The router's port for a `redirect` rule; `None` keeps the destination port.
+    pub to_port: Option<u16>,
+}
+
+/// What a NAT rule does with a matching flow.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum NatAction {
+    /// The source is not translated.
+    NoNat,
+    /// The source is translated. The rule names its egress interfaces.
+    SourceNat,
+    /// The flow is delivered to the router itself. The rule names its destination ports.
+    Redirect,
+}
+
+/// How a NAT rule chooses source ports.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum PortMode {
+    /// The source port is kept unless another host uses it.
+    Keep,
+    /// The source port is kept unless another host uses it for the same destination.
+    Static,
+    /// The port is random.
+    Random,
 }

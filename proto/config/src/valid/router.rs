@@ -29,12 +29,16 @@ pub struct Router {
     pub dns_timeout: core::time::Duration,
     /// Upstream DNS resolvers.
     pub resolvers: Vec<IpAddr>,
+    /// The DNS forwarder's domains and static records.
+    pub dns: super::DnsNames,
     /// The groups of interfaces that fail over together. Every shared device-interface is in one of them.
     pub redundancy_groups: Vec<RedundancyGroup>,
     /// The service-routes, which determine where each service's sessions go; routes of disabled services are left out.
     pub service_routes: Vec<ServiceRoute>,
     /// Source NAT pools.
     pub nat_pools: Vec<super::NatPool>,
+    /// The enabled NAT rules, in ascending order of their numbers.
+    pub nat_rules: Vec<super::NatRule>,
     /// The static routes.
     pub static_routes: Vec<StaticRoute>,
     /// The routing protocols; `None` if none is configured.
@@ -138,9 +142,9 @@ pub enum RevertPolicy {
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct TrackedHost {
-    /// The host's address; in a subnet of a member interface unless `gateway` is set.
+    /// The host's address. Unless `gateway` is set, it is on the link of a member interface.
     pub address: IpAddr,
-    /// The gateway to the host, in a subnet of a member interface.
+    /// The gateway to the host, on the link of a member interface.
     pub gateway: Option<IpAddr>,
     /// The TCP port on which the host must accept connections.
     pub tcp_port: Option<u16>,
@@ -210,6 +214,8 @@ pub struct NextHop {
     pub via: NodeInterface,
     /// The IPv4 gateway: `gateway-ip`, or else the interface's gateway. `None` means that the destination is on-link.
     pub gateway_v4: Option<Ipv4Addr>,
+    /// The routes of the interface's DHCP lease, which take precedence over `gateway_v4`.
+    pub leased_routes: super::LeasedRoutes,
     /// The IPv6 gateway, chosen like `gateway_v4`.
     pub gateway_v6: Option<Ipv6Addr>,
     /// The name of the NAT pool that replaces the interface's source NAT.
@@ -249,7 +255,7 @@ pub enum StaticTarget {
     Gateway {
         /// The gateway's IP address.
         gateway: IpAddr,
-        /// The interface whose subnet contains the gateway, for each node that has one.
+        /// The interface on whose link the gateway is, for each node that has one. Its subnets need not contain the gateway.
         via: Vec<NodeInterface>,
     },
     /// Packets go to this next hop, which is resolved through another route.

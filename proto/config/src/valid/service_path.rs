@@ -21,6 +21,8 @@ pub struct RouteOptions {
     pub weight: u16,
     /// The tenants that use this route; empty means all tenants that no other route of the service names.
     pub tenants: Vec<Name>,
+    /// If set, translated sessions leave the route once a preferred path has been up for this long.
+    pub failback_delay: Option<Duration>,
     /// The route's reachability probes, if they are enabled.
     pub reachability: Option<Reachability>,
 }

@@ -7,11 +7,14 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use types::ClusterVersion;
 
+use super::gateway::{check_on_link_gateway, is_link_local, is_single_host};
 use super::view::{Address, Interface, Node, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::Leaf;
-use crate::schema::interface::{GATEWAY, IP_ADDRESS, PREFIX_LENGTH, UTILITY_IP_ADDRESS};
+use crate::schema::interface::{
+    GATEWAY, GATEWAY_ON_LINK, IP_ADDRESS, PREFIX_LENGTH, UTILITY_IP_ADDRESS,
+};
 
 pub(super) fn check_addresses(router: &Router<'_>, findings: &mut Findings) {
     for interface in router.interfaces() {
@@ -21,7 +24,7 @@ pub(super) fn check_addresses(router: &Router<'_>, findings: &mut Findings) {
             findings.error(block.block_problem("it has no address", next_step));
         }
         for address in &interface.addresses {
-            check_address(interface, address, findings);
+            check_address(router, interface, address, findings);
         }
         check_utility_addresses(router, interface, findings);
     }
@@ -31,7 +34,12 @@ pub(super) fn check_addresses(router: &Router<'_>, findings: &mut Findings) {
     check_duplicate_addresses(router, findings);
 }
 
-fn check_address(interface: &Interface<'_>, address: &Address<'_>, findings: &mut Findings) {
+fn check_address(
+    router: &Router<'_>,
+    interface: &Interface<'_>,
+    address: &Address<'_>,
+    findings: &mut Findings,
+) {
     let block = address.block;
     let Some(ip) = address.ip else { return };
     if ip.is_ipv4() && block.get_if_valid::<u8>(&PREFIX_LENGTH) > Some(32) {
@@ -46,12 +54,7 @@ fn check_address(interface: &Interface<'_>, address: &Address<'_>, findings: &mu
     let Some(subnet) = address.subnet else { return };
     check_host_address(block, &IP_ADDRESS, ip, subnet, findings);
     if let Some(gateway) = address.gateway {
-        check_host_address(block, &GATEWAY, gateway, subnet, findings);
-        if interface.has_own_address(gateway) {
-            let reason = "it is an address of this interface itself";
-            let next_step = "type the neighbour's address";
-            findings.error(block.leaf_problem(&GATEWAY, reason, next_step));
-        }
+        check_gateway(router, interface, (block, subnet), gateway, findings);
     }
     if let Some(utility) = address.utility {
         if interface.shared {
@@ -61,6 +64,32 @@ fn check_address(interface: &Interface<'_>, address: &Address<'_>, findings: &mu
             let next_step = "enable vrrp on the device-interface, or leave the utility address out";
             findings.error(block.leaf_problem(&UTILITY_IP_ADDRESS, reason, next_step));
         }
+    }
+}
+
+/// Checks the `gateway` of the address in `block`. One outside `subnet` is usually a typing error, so it needs a reason.
+fn check_gateway(
+    router: &Router<'_>,
+    interface: &Interface<'_>,
+    (block, subnet): (&Block, IpNet),
+    gateway: IpAddr,
+    findings: &mut Findings,
+) {
+    let is_same_family = gateway.is_ipv4() == subnet.addr().is_ipv4();
+    if interface.has_own_address(gateway) {
+        let reason = "it is an address of this interface itself";
+        let next_step = "type the neighbour's address";
+        findings.error(block.leaf_problem(&GATEWAY, reason, next_step));
+    } else if subnet.contains(&gateway) || !is_same_family || interface.is_host_type {
+        check_host_address(block, &GATEWAY, gateway, subnet, findings);
+    } else if is_link_local(gateway) || is_single_host(subnet) || block.is_true(&GATEWAY_ON_LINK) {
+        check_on_link_gateway(router, interface, (block, &GATEWAY), gateway, findings);
+    } else {
+        findings.error(block.leaf_problem(
+            &GATEWAY,
+            format!("it is not in {subnet}"),
+            format!("type a host's address of {subnet}, or set gateway-on-link true"),
+        ));
     }
 }
 

@@ -1,5 +1,6 @@
 //! Validates and builds the DHCP role and the DNS forwarder of each network-interface.
 
+pub(super) mod client;
 mod options;
 mod server;
 
@@ -62,6 +63,7 @@ pub(super) fn check_dhcp_and_dns(router: &Router<'_>, findings: &mut Findings) {
     for interface in router.interfaces() {
         let block = interface.block;
         check_single_dhcp_role(interface, findings);
+        client::check_dhcp_client(block, findings);
         check_remote_servers(router, block, &DHCP_RELAY, findings);
         options::check_ipv4(block, &DHCP_RELAY, findings);
         check_host_services(block, findings);
@@ -100,7 +102,7 @@ fn check_single_dhcp_role(interface: &Interface<'_>, findings: &mut Findings) {
     }
 }
 
-fn check_remote_servers(
+pub(super) fn check_remote_servers(
     router: &Router<'_>,
     block: &Block,
     leaf: &'static Leaf,

@@ -18,6 +18,7 @@ use crate::schema::firewall::{
 };
 use crate::schema::interface::{DEVICE_INTERFACE, NETWORK_INTERFACE};
 use crate::schema::kind::term::{ParseCondition, parse_set_name};
+use crate::schema::nat::NAT_RULE;
 use crate::schema::{Branch, InvalidValue, Leaf, authority};
 use crate::valid::{Addresses, AssertionExpectation, IpProtocol, Negatable, Ports, RuleAction};
 
@@ -52,6 +53,11 @@ pub(super) fn check_firewall(authority: &Block, routers: &[Router<'_>], findings
     check_sets(authority, (&ADDRESS_SET, &SET_ADDRESS), findings);
     check_sets(authority, (&PORT_SET, &SET_PORT), findings);
     check_fetched_set_limits(authority, findings);
+    for rule in routers.iter().flat_map(|it| it.block.blocks(&NAT_RULE)) {
+        known.check_conditions(rule, findings);
+        check_transport(rule, findings);
+        check_rule_number(rule, findings);
+    }
     let Some(firewall) = authority.block(&FIREWALL) else {
         return;
     };
@@ -215,6 +221,12 @@ fn check_transport(block: &Block, findings: &mut Findings) {
     }
 }
 
+fn check_rule_number(rule: &Block, findings: &mut Findings) {
+    if rule.key().len() > 1 && rule.key().starts_with('0') {
+        findings.error(rule.block_problem("its number has a leading zero", "remove the zero"));
+    }
+}
+
 fn check_rules(firewall: &Block, findings: &mut Findings) {
     let is_enabled = |rule: &&Block| rule.is_true(&RULE_ENABLED);
     if let Some(rule) = firewall.blocks(&RULE).filter(is_enabled).nth(MAX_RULES) {
@@ -223,9 +235,7 @@ fn check_rules(firewall: &Block, findings: &mut Findings) {
         findings.error(rule.block_problem(reason, next_step));
     }
     for rule in firewall.blocks(&RULE) {
-        if rule.key().len() > 1 && rule.key().starts_with('0') {
-            findings.error(rule.block_problem("its number has a leading zero", "remove the zero"));
-        }
+        check_rule_number(rule, findings);
         let refuses = matches!(
             rule.get_if_valid(&RULE_ACTION),
             Some(RuleAction::Drop | RuleAction::Reject)

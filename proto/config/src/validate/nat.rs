@@ -180,7 +180,7 @@ fn check_prefix_is_free(
     {
         let fix = match usage {
             AddressPurpose::Interface => {
-                "use other addresses; only a port forward or a dynamic pool can share this one"
+                "use other addresses; only a port forward, a dynamic pool or a nat-rule can share this one"
             }
             AddressPurpose::Utility | AddressPurpose::Gateway | AddressPurpose::Broadcast => {
                 "use other addresses"

@@ -14,10 +14,10 @@ use crate::findings::Findings;
 use crate::schema::InvalidValue;
 use crate::schema::authority::{SERVICE, SERVICE_ADDRESS, TENANT};
 use crate::schema::nat::NAT_TARGET;
-use crate::schema::router::{SERVICE_NAME, SERVICE_ROUTE};
+use crate::schema::router::{NEXT_HOP, SERVICE_NAME, SERVICE_ROUTE};
 use crate::schema::service_path::{
-    PROBE, PROBE_ADDRESS, PROBE_PROFILE, PROFILE_NAME, REACHABILITY, ROUTE_PRIORITY, ROUTE_TENANT,
-    ROUTE_VECTOR, ROUTE_WEIGHT,
+    FAILBACK, PROBE, PROBE_ADDRESS, PROBE_PROFILE, PROFILE_NAME, REACHABILITY, ROUTE_PRIORITY,
+    ROUTE_TENANT, ROUTE_VECTOR, ROUTE_WEIGHT,
 };
 
 const MAX_PROBE_ADDRESSES: usize = 8;
@@ -74,6 +74,11 @@ fn check_route_options(route: &Block, findings: &mut Findings) {
         let reason = "the route has a priority already";
         let next_step = "keep one of the two";
         findings.error(route.leaf_problem(&ROUTE_VECTOR, reason, next_step));
+    }
+    if route.is_true(&FAILBACK) && (route.has(&NAT_TARGET) || route.block(&NEXT_HOP).is_none()) {
+        let reason = "it needs a route with a next-hop and without a nat-target";
+        let next_step = "set it on the route of the backup uplink";
+        findings.error(route.leaf_problem(&FAILBACK, reason, next_step));
     }
     if has_next_hop_or_nat_target(route) {
         return;

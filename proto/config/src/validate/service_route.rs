@@ -5,12 +5,13 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
+use super::gateway::{check_on_link_gateway, is_link_local, is_single_host};
 use super::view::{Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::authority::{SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED};
 use crate::schema::host_service::{ADDRESS_HOST_SERVICE, HOST_SERVICE};
-use crate::schema::interface::GATEWAY;
+use crate::schema::interface::{GATEWAY, GATEWAY_ON_LINK};
 use crate::schema::nat::{BIDIRECTIONAL_NAT, NAT_TARGET, NEXT_HOP_NAT_POOL};
 use crate::schema::peer::{INTER_ROUTER_SECURITY, ROUTE_PEER};
 use crate::schema::router::{
@@ -129,7 +130,7 @@ fn check_hops<'a>(
                 continue;
             }
         };
-        check_gateway(hop, interface, findings);
+        check_gateway(router, hop, interface, findings);
         if let Some(service) = service {
             check_gateway_family(hop, service, findings);
             warn_of_missing_gateway(route, hop, interface, service, findings);
@@ -142,7 +143,12 @@ fn check_hops<'a>(
     egress_interfaces
 }
 
-fn check_gateway(hop: &Block, interface: &Interface<'_>, findings: &mut Findings) {
+fn check_gateway(
+    router: &Router<'_>,
+    hop: &Block,
+    interface: &Interface<'_>,
+    findings: &mut Findings,
+) {
     let Some(gateway) = hop.get_if_valid(&GATEWAY_IP) else {
         return;
     };
@@ -151,10 +157,23 @@ fn check_gateway(hop: &Block, interface: &Interface<'_>, findings: &mut Findings
         let next_step = "type the neighbour's address";
         findings.error(hop.leaf_problem(&GATEWAY_IP, reason, next_step));
     } else if interface.subnet_of(gateway).is_none() {
-        let reason = format!("it is in no subnet of {}", interface.name);
-        let next_step = "type the address of a neighbour on this interface's link";
-        findings.error(hop.leaf_problem(&GATEWAY_IP, reason, next_step));
+        if hop.is_true(&GATEWAY_ON_LINK) || is_evidently_on_link(interface, gateway) {
+            check_on_link_gateway(router, interface, (hop, &GATEWAY_IP), gateway, findings);
+        } else {
+            let reason = format!("it is in no subnet of {}", interface.name);
+            let next_step = "type the address of a neighbour in one, or set gateway-on-link true";
+            findings.error(hop.leaf_problem(&GATEWAY_IP, reason, next_step));
+        }
     }
+}
+
+/// Whether a `gateway` outside the subnets of `interface` needs no `gateway-on-link`: it is link-local, it is the
+/// interface's own gateway, or the interface has a /32 or /128 address.
+fn is_evidently_on_link(interface: &Interface<'_>, gateway: IpAddr) -> bool {
+    let lacks_room = |it: IpNet| it.addr().is_ipv4() == gateway.is_ipv4() && is_single_host(it);
+    let mut addresses = interface.addresses.iter();
+    is_link_local(gateway)
+        || addresses.any(|it| it.gateway == Some(gateway) || it.subnet.is_some_and(lacks_room))
 }
 
 /// Warns if a next-hop has no gateway although the service has destinations beyond its link.

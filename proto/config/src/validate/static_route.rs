@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
+use types::ClusterVersion;
 
+use super::gateway::{check_on_link_gateway, is_link_local};
 use super::view::{Node, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
@@ -33,7 +35,7 @@ fn check_route(router: &Router<'_>, route: &Block, findings: &mut Findings) {
     let gateway = route.has(&STATIC_NEXT_HOP);
     let on_link = route.block(&NEXT_HOP_INTERFACE).is_some();
     let blackhole = route.is_true(&BLACKHOLE);
-    match u8::from(gateway) + u8::from(on_link) + u8::from(blackhole) {
+    match u8::from(gateway || on_link) + u8::from(blackhole) {
         0 => findings.error(route.block_problem(
             "it has no target",
             "add next-hop, next-hop-interface or blackhole true",
@@ -41,7 +43,7 @@ fn check_route(router: &Router<'_>, route: &Block, findings: &mut Findings) {
         1 => {}
         _ => findings.error(route.block_problem(
             "it has more than one target",
-            "keep one of next-hop, next-hop-interface and blackhole",
+            "remove blackhole, or next-hop and next-hop-interface",
         )),
     }
     if let Some(next_hop) = route.get_if_valid(&STATIC_NEXT_HOP) {
@@ -86,7 +88,16 @@ fn check_gateway(router: &Router<'_>, route: &Block, next_hop: IpAddr, findings:
         findings.error(route.leaf_problem(&STATIC_NEXT_HOP, reason, next_step));
         return;
     }
+    if route.block(&NEXT_HOP_INTERFACE).is_some() {
+        check_gateway_interfaces(router, route, next_hop, findings);
+        return;
+    }
     if route.is_true(&RECURSIVE) {
+        return;
+    }
+    if is_link_local(next_hop) {
+        let reason = "a link-local address does not say on which interface it is";
+        findings.error(route.leaf_problem(&STATIC_NEXT_HOP, reason, "add next-hop-interface"));
         return;
     }
     let (able, unable): (Vec<_>, Vec<_>) = router.nodes.iter().partition(|node| {
@@ -97,7 +108,7 @@ fn check_gateway(router: &Router<'_>, route: &Block, next_hop: IpAddr, findings:
         findings.error(route.leaf_problem(
             &STATIC_NEXT_HOP,
             "it is in no subnet of any interface",
-            "type the address of a neighbour on a connected subnet, or add recursive true",
+            "type a neighbour in a connected subnet, or add next-hop-interface or recursive true",
         ));
         return;
     }
@@ -108,6 +119,31 @@ fn check_gateway(router: &Router<'_>, route: &Block, next_hop: IpAddr, findings:
         );
         let next_step = "give both nodes an interface there, if both are to have the route";
         findings.warning(route.leaf_problem(&STATIC_NEXT_HOP, reason, next_step));
+    }
+}
+
+/// Checks a route that names both its gateway and the interfaces on whose link that is.
+fn check_gateway_interfaces(
+    router: &Router<'_>,
+    route: &Block,
+    next_hop: IpAddr,
+    findings: &mut Findings,
+) {
+    let feature = "next-hop with next-hop-interface";
+    findings.require_version(ClusterVersion::V17, route, feature);
+    if route.is_true(&RECURSIVE) {
+        let reason = "next-hop-interface already says where the next-hop is";
+        findings.error(route.leaf_problem(&RECURSIVE, reason, "keep one of the two"));
+    }
+    let hops = route.blocks(&NEXT_HOP_INTERFACE);
+    let named = hops.flat_map(|it| router.named_interface(it, &HOP_INTERFACE_NODE, &HOP_INTERFACE));
+    let mut checked = BTreeSet::new();
+    for interface in named.filter(|it| it.subnet_of(next_hop).is_none()) {
+        // The halves of a shared interface would report the same problem.
+        if !interface.shared || checked.insert(interface.name) {
+            let place = (route, &STATIC_NEXT_HOP);
+            check_on_link_gateway(router, interface, place, next_hop, findings);
+        }
     }
 }
 

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::address::{check_host_address, unusable_reason};
+use super::gateway::{interface_of_gateway, is_link_local};
 use super::group::named_device;
-use super::view::{Device, Router};
+use super::view::{Device, Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::Leaf;
@@ -46,7 +47,7 @@ pub(super) fn check_tracking(
                 None => {
                     let asked = (&TRACK_ADDRESS, address);
                     check_neighbour(router, tracked, asked, members, findings);
-                    check_tcp_probe(tracked, address, members, findings);
+                    check_tcp_probe(router, tracked, address, members, findings);
                 }
                 Some(gateway) => {
                     let route = (address, gateway);
@@ -209,7 +210,7 @@ fn check_host_behind_gateway(
         let reason = "it is of another address family than the host";
         let next_step = "type the gateway's address of the same family";
         findings.error(tracked.leaf_problem(&TRACK_GATEWAY, reason, next_step));
-    } else if interfaces.any(|interface| interface.lacks_utility_address(gateway)) {
+    } else if interfaces.any(|interface| lacks_probe_source(router, interface, gateway)) {
         let reason = "a node has no address of its own there, to which the host could answer";
         let next_step = "give the shared address of that subnet a utility-ip-address on both nodes";
         findings.error(tracked.leaf_problem(&TRACK_GATEWAY, reason, next_step));
@@ -221,6 +222,7 @@ fn check_host_behind_gateway(
 
 /// Checks that each node has its own source address for TCP probes of a tracked neighbour.
 fn check_tcp_probe(
+    router: &Router<'_>,
     tracked: &Block,
     neighbour: IpAddr,
     members: &[&Device<'_>],
@@ -230,14 +232,24 @@ fn check_tcp_probe(
         return;
     }
     let mut interfaces = members.iter().flat_map(|device| &device.interfaces);
-    if interfaces.any(|interface| interface.lacks_utility_address(neighbour)) {
+    if interfaces.any(|interface| lacks_probe_source(router, interface, neighbour)) {
         let reason = "a node has no address of its own there, to which the service could answer";
         let next_step = "give the shared address of that subnet a utility-ip-address on both nodes";
         findings.error(tracked.leaf_problem(&TRACK_TCP_PORT, reason, next_step));
     }
 }
 
-/// Checks that the address in `leaf` is another host in a subnet of the group's interfaces.
+/// Whether `neighbour` is on the link of `interface`, and the node has no address of its own to probe it from.
+fn lacks_probe_source(router: &Router<'_>, interface: &Interface<'_>, neighbour: IpAddr) -> bool {
+    if router.is_on_link(neighbour) {
+        return interface.lacks_utility_address(neighbour);
+    }
+    let mut own = interface.addresses.iter().filter_map(|it| it.utility);
+    !own.any(|it| it.is_ipv4() == neighbour.is_ipv4())
+        && interface_of_gateway(router, neighbour) == Some(interface.name)
+}
+
+/// Checks that the address in `leaf` is another host in a subnet of the group's interfaces, or a gateway of one.
 fn check_neighbour(
     router: &Router<'_>,
     tracked: &Block,
@@ -252,14 +264,18 @@ fn check_neighbour(
         return;
     }
     let mut interfaces = members.iter().flat_map(|device| &device.interfaces);
-    let subnet = interfaces.find_map(|interface| interface.subnet_of(address));
-    let is_link_local = matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local());
+    let subnet = interfaces.clone().find_map(|it| it.subnet_of(address));
+    let is_member = |name: &str| interfaces.any(|it| it.name == name);
     match subnet {
         Some(subnet) => check_host_address(tracked, leaf, address, subnet, findings),
-        None if is_link_local => findings.error(tracked.leaf_problem(
+        None if interface_of_gateway(router, address).is_some_and(is_member) => {
+            let feature = "a gateway outside the subnet";
+            findings.require_version(types::ClusterVersion::V17, tracked, feature);
+        }
+        None if is_link_local(address) => findings.error(tracked.leaf_problem(
             leaf,
             "a link-local address does not say on which interface it is",
-            "type another address of that neighbour, in the subnet of a shared interface",
+            "use it as the gateway of exactly one shared interface, or type an address in the subnet of one",
         )),
         None => findings.error(tracked.leaf_problem(
             leaf,

@@ -58,6 +58,8 @@ fn conflicting_dhcp_settings_are_rejected_with_their_position() {
         ),
         ("S router 203.0.113.9", "not a host address"),
         ("S ntp-server 2001:db8::1", "not the IPv4 address"),
+        ("S next-server 2001:db8::1", "not the IPv4 address"),
+        (&format!("S boot-file {}", "é".repeat(64)), "1 to 127 bytes"),
         ("S custom 51 value 1", "sets this option"),
         (
             "S custom 224 value 256; S custom 224 encoded-type uint8",
@@ -84,9 +86,27 @@ fn conflicting_dhcp_settings_are_rejected_with_their_position() {
             "{lines}: {problems:?}"
         );
     }
+}
+
+#[test]
+fn own_address_is_rejected_as_an_upstream_resolver() {
     TestConfig::baseline()
         .with("R dns server 192.0.2.1")
         .assert_errors(&[(" dns server", "another host")]);
+}
+
+#[test]
+fn inner_boot_file_replaces_the_boot_clients_of_outer_blocks() {
+    let valid = dhcp_site("S next-server 192.0.2.9; S boot-client bios boot-file outer; S address-pool 192.0.2.100 boot-file inner").assert_valid();
+    let mut interfaces = valid.routers()[0].all_interfaces();
+    let server = interfaces.find_map(|it| it.dhcp.server()).unwrap();
+    let [outer, inner] = [9, 100].map(|last| server.options_for([192, 0, 2, last].into()));
+    assert_eq!((outer.boot_file, outer.boot_files.len()), (None, 1));
+    assert_eq!(
+        (inner.boot_file.as_deref(), inner.boot_files.len()),
+        (Some("inner"), 0)
+    );
+    assert_eq!(inner.next_server, Some([192, 0, 2, 9].into()));
 }
 
 #[test]
@@ -119,6 +139,7 @@ fn lease_supplies_address_routes_and_resolvers_unless_subnets_overlap() {
             address: address.parse().unwrap(),
             gateway: Some(gateway),
             resolvers: vec![gateway],
+            ..LeasedAddress::default()
         };
         valid.with_leases("pair", &BTreeMap::from([(Giid(2), lease)]))
     };

@@ -192,3 +192,60 @@ fn second_route_for_a_service_needs_cluster_version_16() {
     }
     site.assert_needs_v16("several routes");
 }
+
+#[test]
+fn nat_rules_are_sorted_and_need_cluster_version_17() {
+    let site = nat_site(
+        "R nat-rule 20 action source-nat; R nat-rule 20 egress-interface wan; R nat-rule 20 to-address 203.0.113.1;
+        R nat-rule 5 action redirect; R nat-rule 5 destination-port 53; R nat-rule 5 tenant lan;
+        R nat-rule 7 action no-nat; R nat-rule 7 enabled false",
+    );
+    let valid = site.assert_valid();
+    let numbers: Vec<_> = valid.routers()[0]
+        .nat_rules
+        .iter()
+        .map(|it| it.number)
+        .collect();
+    assert_eq!(numbers, [5, 20]);
+    let newer = site
+        .candidate()
+        .first_setting_newer_than(types::ClusterVersion::V16);
+    assert!(newer.unwrap().0.contains("nat-rule"));
+}
+
+#[test]
+fn nat_rules_with_unusable_settings_are_rejected() {
+    let snat = "action source-nat, egress-interface wan";
+    let dns = "action redirect, destination-port 53";
+    for (base, more, reason) in [
+        (
+            "action source-nat",
+            "egress-interface !lan",
+            "must name the interfaces",
+        ),
+        ("action redirect", "protocol udp", "must name the ports"),
+        (
+            "action no-nat",
+            "port-mode static",
+            "only to action source-nat",
+        ),
+        (dns, "egress-interface wan", "before the flow is routed"),
+        (dns, "to-address 192.0.2.1", "only to action source-nat"),
+        (dns, "protocol gre", "only tcp and udp"),
+        (snat, "to-port 53", "only to action redirect"),
+        (snat, "source missing", "no address-set"),
+        (snat, "to-address 224.0.0.1", "not routable"),
+        (snat, "to-address 192.0.2.1", "not on wan"),
+        (snat, "to-address 203.0.113.2", "a utility address"),
+        (snat, "to-address 203.0.113.254", "a gateway"),
+    ] {
+        let settings = base.split(", ").chain([more]);
+        let lines: Vec<_> = settings.map(|it| format!("R nat-rule 1 {it}")).collect();
+        assert_rejected(&lines.join(";"), reason);
+    }
+    assert_rejected(
+        "R nat-pool p address-pool 203.0.113.16/30 pool-type dynamic; R nat-rule 1 action source-nat;
+        R nat-rule 1 egress-interface lan; R nat-rule 1 to-address 203.0.113.17",
+        "lan has no source NAT",
+    );
+}

@@ -3,17 +3,18 @@
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, BufReader};
 use types::{Rate, TokenBucket};
 
+use super::DaemonPolicy;
 use crate::{Clock, watch};
 
 /// The rate limit on the log lines of one daemon process.
 const LOG_LINE_RATE: Rate = Rate::per_second(10, 100);
 
-/// Logs the lines of a daemon's `output` until it ends. `last` receives the latest line that passes `filter`, to
+/// Logs the lines of a daemon's `output` until it ends. `last` receives the latest line that passes the filter, to
 /// explain an exit.
 pub(super) async fn log_output(
     name: String,
     output: impl AsyncRead + Unpin,
-    filter: fn(&str) -> Option<&str>,
+    policy: DaemonPolicy,
     last: watch::Sender<String>,
     clock: Clock,
 ) {
@@ -21,7 +22,7 @@ pub(super) async fn log_output(
     let (mut bucket, mut suppressed, mut is_muted) = (TokenBucket::default(), 0_u64, false);
     while let Ok(Some(line)) = lines.next_segment().await {
         let line = String::from_utf8_lossy(&line);
-        let message = filter(&line);
+        let message = (policy.log_filter)(&line);
         is_muted |= message.is_none();
         let Some(message) = message.filter(|it| !is_muted && !it.is_empty()) else {
             continue;
@@ -29,7 +30,11 @@ pub(super) async fn log_output(
         last.send(message.to_owned());
         if bucket.take(LOG_LINE_RATE, clock.now()) {
             let lines_suppressed = Some(std::mem::take(&mut suppressed)).filter(|it| *it > 0);
-            tracing::info!(lines_suppressed, "{name}: {message}");
+            if (policy.is_warning)(message) {
+                tracing::warn!(lines_suppressed, "{name}: {message}");
+            } else {
+                tracing::info!(lines_suppressed, "{name}: {message}");
+            }
         } else {
             suppressed += 1;
         }

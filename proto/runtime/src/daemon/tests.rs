@@ -10,6 +10,7 @@ use super::*;
 const TEST_POLICY: DaemonPolicy = DaemonPolicy {
     max_restart_delay: Duration::from_secs(1),
     log_filter: |line| (line != "usage").then_some(line),
+    is_warning: |_| false,
     log_failure: |_, _| {},
 };
 
@@ -126,7 +127,7 @@ async fn daemon_output_is_rate_limited_and_suppressed_lines_are_counted() {
         input.write_all(b"a\nb\n").await.unwrap();
     };
     let (name, last) = (String::new(), watch::Sender::default());
-    let forward = log::log_output(name, output, TEST_POLICY.log_filter, last, Clock::start());
+    let forward = log::log_output(name, output, TEST_POLICY, last, Clock::start());
     tokio::join!(write, forward);
     let counts = [&counter.logged, &counter.suppressed].map(|it| it.load(Ordering::Relaxed));
     assert_eq!(counts, [102, 4_900]);

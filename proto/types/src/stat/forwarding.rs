@@ -196,6 +196,27 @@ pub(super) static DROPS: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
+pub(super) static HOST_LIMITS: FamilyInfo = FamilyInfo {
+    path: "host-limit",
+    title: "Host Limit Stats",
+    labels: &["resource"],
+    metrics: &[
+        counter("refused", "requests", "Refused because their host had used its share; the alarm host-limit names the host."),
+    ],
+};
+
+#[rustfmt::skip]
+pub(super) static MDNS: FamilyInfo = FamilyInfo {
+    path: "mdns",
+    title: "mDNS Relay Stats",
+    labels: &[],
+    metrics: &[
+        counter("relayed", "messages", "Messages that this node repeated on at least one interface."),
+        counter("sent", "packets", "Copies of those messages."),
+    ],
+};
+
+#[rustfmt::skip]
 pub(super) static FIB: FamilyInfo = FamilyInfo {
     path: "fib",
     title: "FIB Stats",

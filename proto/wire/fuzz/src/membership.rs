@@ -4,12 +4,12 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use types::{DropReason, MacAddr};
-use wire::membership::{Message, MessageBuilder};
+use wire::membership::{Message, MessageBuilder, ROBUSTNESS};
 use wire::packet::{Frame, parse};
 
 /// Fuzzes the IGMP and MLD codec with one input.
 pub fn run(data: &[u8]) {
-    let Some(message) = Message::decode(data).filter(|_| data.len() < 9000) else {
+    let Some(mut message) = Message::decode(data).filter(|_| data.len() < 9000) else {
         return;
     };
     let mac = MacAddr([2, 0, 0, 0, 0, 1]);
@@ -19,9 +19,14 @@ pub fn run(data: &[u8]) {
         mac.link_local().into()
     };
     let sender = MessageBuilder { mac, ip };
-    let mut frame = match &message {
-        Message::Query { group, interval } => {
-            sender.query(*group, None, Duration::from_secs(1), *interval)
+    let mut frame = match &mut message {
+        Message::Query(query) => {
+            // The builder writes one source at most, and its own timer settings.
+            query.sources.truncate(1);
+            (query.max_response, query.keeps_timers) = (Duration::from_secs(1), false);
+            query.robustness = query.interval.map_or(0, |_| ROBUSTNESS);
+            let source = query.sources.first().copied();
+            sender.query(query.group, source, query.max_response, query.interval)
         }
         Message::Report(records) => sender.report(records),
     };

@@ -5,6 +5,7 @@ mod bfd;
 mod echo;
 mod fragments;
 mod icmp_error;
+mod mdns;
 mod ndp;
 mod ping;
 mod rebuild;
@@ -27,6 +28,7 @@ pub use bfd::{BfdEndpoints, bfd_control};
 pub use echo::echo_reply_in_place;
 pub use fragments::{FragmentError, fragment_ipv4};
 pub use icmp_error::{IcmpSuppressionReason, icmp_error, icmp_error_allowed};
+pub use mdns::mdns_message;
 pub(crate) use ndp::duplicate_address_probe;
 pub use ndp::{
     neighbor_advertisement, neighbor_solicitation, neighbor_solicitation_to, unsolicited_na,

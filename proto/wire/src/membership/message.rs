@@ -21,15 +21,27 @@ pub const ROBUSTNESS: u8 = 2;
 /// A received IGMP or MLD message.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Message {
-    /// A membership query. Its source list is ignored.
-    Query {
-        /// The queried multicast group; `None` in a general query.
-        group: Option<IpAddr>,
-        /// The querier's query interval; `None` before IGMP version 3 and MLD version 2.
-        interval: Option<Duration>,
-    },
+    /// A membership query.
+    Query(Query),
     /// A membership report or leave message. Older versions are translated as in RFC 3376 §7.3.2.
     Report(Vec<GroupRecord>),
+}
+
+/// An IGMP or MLD membership query.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct Query {
+    /// The queried multicast group; `None` in a general query.
+    pub group: Option<IpAddr>,
+    /// The queried sources of the group; empty unless the query is source-specific.
+    pub sources: Vec<IpAddr>,
+    /// The time within which hosts must answer.
+    pub max_response: Duration,
+    /// The querier's query interval; `None` before IGMP version 3 and MLD version 2.
+    pub interval: Option<Duration>,
+    /// The querier's Robustness Variable; 0 if it is not stated.
+    pub robustness: u8,
+    /// The Suppress Router-Side Processing flag, with which other routers keep their timers.
+    pub keeps_timers: bool,
 }
 
 /// A group record of an IGMP or MLD membership report.
@@ -110,17 +122,7 @@ impl Message {
         let group = bytes.get(start..start + width).and_then(parse_ip);
         let kind = match code {
             IGMP_V3_REPORT | MLD_V2_REPORT => return parse_records(bytes, width).map(Self::Report),
-            IGMP_QUERY | MLD_QUERY => {
-                let interval = match bytes.get(start + width..)? {
-                    [] => None,
-                    [_, code, _, _, ..] => Some(decode_interval(*code)),
-                    _ => return None,
-                };
-                return Some(Self::Query {
-                    group: group.filter(|it| !it.is_unspecified()),
-                    interval,
-                });
-            }
+            IGMP_QUERY | MLD_QUERY => return parse_query(bytes, start, width).map(Self::Query),
             IGMP_V1_REPORT | IGMP_REPORT | MLD_REPORT => RecordKind::IsExclude,
             IGMP_LEAVE | MLD_DONE => RecordKind::ToInclude,
             _ => return None,
@@ -131,6 +133,30 @@ impl Message {
             sources: Vec::new(),
         }]))
     }
+}
+
+/// Parses a query whose group address of `width` bytes is at offset `start`.
+fn parse_query(bytes: &[u8], start: usize, width: usize) -> Option<Query> {
+    let group = parse_ip(bytes.get(start..start + width)?)?;
+    let rest = bytes.get(start + width..)?;
+    let (code, mantissa_bits, unit_ms) = match group {
+        IpAddr::V4(_) => (byte_at(bytes, 1)?.into(), 4, 100),
+        IpAddr::V6(_) => (be16(bytes, 4)?, 12, 1),
+    };
+    let mut query = Query {
+        group: Some(group).filter(|it| !it.is_unspecified()),
+        max_response: Duration::from_millis(u64::from(code) * unit_ms),
+        ..Query::default()
+    };
+    if !rest.is_empty() {
+        let [flags, interval] = array_at(rest, 0)?;
+        let sources = rest.get(4..4 + width * usize::from(be16(rest, 2)?))?;
+        query.sources = sources.chunks_exact(width).filter_map(parse_ip).collect();
+        query.max_response = Duration::from_millis(decode_float(code, mantissa_bits) * unit_ms);
+        query.interval = Some(decode_interval(interval));
+        (query.robustness, query.keeps_timers) = (flags & 7, flags & 8 != 0);
+    }
+    Some(query)
 }
 
 fn parse_records(bytes: &[u8], width: usize) -> Option<Vec<GroupRecord>> {
@@ -160,12 +186,16 @@ fn ip_octets(address: IpAddr) -> Vec<u8> {
 
 /// Decodes the Querier's Query Interval Code (RFC 3376 §4.1.7).
 fn decode_interval(code: u8) -> Duration {
-    let code = u64::from(code);
-    Duration::from_secs(if code < 128 {
-        code
-    } else {
-        ((code & 0xf) | 0x10) << (((code >> 4) & 7) + 3)
-    })
+    Duration::from_secs(decode_float(code.into(), 4))
+}
+
+/// Decodes a time code, which has an exponent of three bits if its highest bit is set (RFC 3810 §5.1.3).
+fn decode_float(code: u16, mantissa_bits: u32) -> u64 {
+    let (code, implied_one) = (u64::from(code), 1_u64 << mantissa_bits);
+    if code < implied_one << 3 {
+        return code;
+    }
+    ((code % implied_one) | implied_one) << (((code >> mantissa_bits) & 7) + 3)
 }
 
 fn saturating_be16(value: impl TryInto<u16>) -> [u8; 2] {

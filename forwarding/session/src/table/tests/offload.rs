@@ -19,7 +19,7 @@ fn flow_is_offloaded_on_second_packet_and_retried_with_backoff() {
     let offloaded: Vec<u32> = (1..=20)
         .filter(|_| {
             table.record_packet(session_match(slot, FORWARD), None, 100, at_second(0));
-            table.try_mark_offloaded(session_match(slot, FORWARD), 1, |_| false)
+            table.try_mark_offloaded(session_match(slot, FORWARD), 1, 1, |_| false)
         })
         .collect();
     assert_eq!(offloaded, [2, 4, 8, 16]);
@@ -31,11 +31,11 @@ fn flow_is_offloaded_on_second_packet_and_retried_with_backoff() {
     );
     table.record_packet(session_match(slot, FORWARD), None, 100, at_second(0));
     assert!(
-        table.try_mark_offloaded(session_match(slot, FORWARD), 2, |_| false),
+        table.try_mark_offloaded(session_match(slot, FORWARD), 1, 2, |_| false),
         "another configuration"
     );
     assert!(
-        !table.try_mark_offloaded(session_match(slot, REVERSE), 2, |_| false),
+        !table.try_mark_offloaded(session_match(slot, REVERSE), 1, 2, |_| false),
         "nothing came back yet"
     );
     assert_eq!(evicted_flows(&mut table), [forward]);
@@ -58,7 +58,7 @@ fn fast_path_counters_are_credited_to_the_original_session() {
             at_second(0),
         );
     }
-    assert!(table.try_mark_offloaded(session_match(slot, FORWARD), 1, |_| false));
+    assert!(table.try_mark_offloaded(session_match(slot, FORWARD), 1, 1, |_| false));
     table.record_packet(session_match(slot, REVERSE), Some(Fin), 60, at_second(1));
     let flow = table.next_evicted_flow().unwrap();
     let offload_usage = OffloadUsage {
@@ -91,6 +91,20 @@ fn fast_path_counters_are_credited_to_the_original_session() {
 }
 
 #[test]
+fn merged_frames_that_jump_over_a_checkpoint_still_cause_a_recheck() {
+    let mut table = active_table();
+    let slot = table.open(new_udp_session(1), at_second(0)).unwrap();
+    let hit = session_match(slot, FORWARD);
+    table.record_packet(hit, None, 100, at_second(0));
+    let (packets, bytes) = (100, 100_000);
+    let rechecks = (1..=40).filter(|_| {
+        table.record_packets(hit, None, TrafficCounts { packets, bytes }, at_second(0));
+        table.try_mark_offloaded(hit, packets, 1, |_| false)
+    });
+    assert_eq!(rechecks.collect::<Vec<_>>(), [1, 2, 3, 6, 11, 21, 31]);
+}
+
+#[test]
 fn tcp_flow_is_offloaded_between_handshake_and_first_fin() {
     let mut table = active_table();
     let slot = table.open(new_tcp_session(1, Syn), at_second(0)).unwrap();
@@ -101,7 +115,7 @@ fn tcp_flow_is_offloaded_between_handshake_and_first_fin() {
             60,
             at_second(0),
         );
-        table.try_mark_offloaded(session_match(slot, direction), 1, |_| false)
+        table.try_mark_offloaded(session_match(slot, direction), 1, 1, |_| false)
     };
     assert!(!step(&mut table, FORWARD, Syn) && !step(&mut table, REVERSE, SynAck));
     assert!(step(&mut table, FORWARD, Ack), "the handshake is complete");
@@ -132,7 +146,7 @@ fn packets_that_only_the_fast_path_saw_keep_a_session_alive() {
         }) {}
         gone.len()
     };
-    assert!(table.try_mark_offloaded(session_match(slot, FORWARD), 1, |_| false));
+    assert!(table.try_mark_offloaded(session_match(slot, FORWARD), 1, 1, |_| false));
     assert_eq!(expire(&mut table, at_second(11), Some(at_second(8))), 0);
     assert_eq!(
         expire(&mut table, at_second(17), Some(at_second(8))),

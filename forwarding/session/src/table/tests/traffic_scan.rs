@@ -29,7 +29,7 @@ fn open_offloaded(table: &mut SessionTable, number: u32) -> Slot {
             at_second(0),
         );
     }
-    assert!(table.try_mark_offloaded(session_match(slot, Direction::Forward), 1, |_| false));
+    assert!(table.try_mark_offloaded(session_match(slot, Direction::Forward), 1, 1, |_| false));
     slot
 }
 

@@ -47,7 +47,7 @@ const fn icmp_protocol(ip: IpAddr) -> u8 {
     if ip.is_ipv6() { 58 } else { 1 }
 }
 
-fn octets(ip: IpAddr) -> Vec<u8> {
+pub(super) fn octets(ip: IpAddr) -> Vec<u8> {
     match ip {
         IpAddr::V4(ip) => ip.octets().into(),
         IpAddr::V6(ip) => ip.octets().into(),

@@ -11,7 +11,11 @@ use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{CLIENT, WAN_ADDRESS};
 
 use super::{mount_private_run_dir, run_on_host, start_pair_with_hooks, wait_for_output};
+use crate::dhcp::programs::{start_dnsmasq, wait_for_dns_answer};
 
+/// The router's address on the recipe's host interface.
+const TUNNEL_RESOLVER: [u8; 4] = [198, 19, 0, 1];
+const RESOLVER_CONFIG: &str = "config authority router pair dns server 203.0.113.10\n";
 const WIREGUARD_DOC: &str = include_str!("../../../../../docs/operate/wireguard.md");
 
 fn doc_code_block(language: &str) -> Result<&'static str> {
@@ -52,8 +56,10 @@ pub(super) fn documented_wireguard_setup_survives_a_node_failure(sandbox: &Sandb
     let (mut pair, active) = start_pair_with_hooks(
         sandbox,
         &hook,
-        &[config, &node.replace("node a", "node b")].concat(),
+        &[config, &node.replace("node a", "node b"), RESOLVER_CONFIG].concat(),
     )?;
+    let zone = "--address=/www.example/203.0.113.80";
+    let _resolver = start_dnsmasq(&pair.network.server, pair.directory(), zone)?;
     wait_for_output(
         pair.host(Member::Node(active)),
         "ip route show table 100",
@@ -62,6 +68,8 @@ pub(super) fn documented_wireguard_setup_survives_a_node_failure(sandbox: &Sandb
     ensure!(!run_on_host(pair.host(Member::Node(active.other())), "ip -br link")?.contains("wg"));
 
     run_on_host(&pair.network.server, "wg-quick up /run/laptop.conf")?;
+    let laptop = &pair.network.server;
+    wait_for_dns_answer(laptop, TUNNEL_RESOLVER, "www.example", "203.0.113.80")?;
     let listener = listen_tcp(&pair.network.client, CLIENT.into())?;
     let mut remote = connect_tcp(&pair.network.server, listener.local_addr()?)?;
     let (mut local, from) = listener.accept()?;
@@ -108,7 +116,7 @@ fn write_wireguard_files() -> Result<()> {
         "/run/laptop.conf",
         &format!(
             "[Interface]\nPrivateKey = {}\nAddress = 198.19.1.2/32\nMTU = 1420\n\
-         [Peer]\nPublicKey = {}\nEndpoint = {WAN_ADDRESS}:51820\nAllowedIPs = {CLIENT}/32\n",
+         [Peer]\nPublicKey = {}\nEndpoint = {WAN_ADDRESS}:51820\nAllowedIPs = {CLIENT}/32, 198.19.0.1/32\n",
             laptop.0, gateway.1
         ),
     )?;

@@ -96,11 +96,19 @@ impl Connection {
     }
 }
 
+/// Opens a TCP connection to `server`, and exchanges one block.
+pub(crate) fn connect_once(server: SocketAddr) -> Result<()> {
+    Connection::open(server)?.exchange_block()
+}
+
 /// Creates a client that opens a new TCP connection to `server` on each attempt.
 pub(crate) fn new_connection_client(server: SocketAddr) -> Client {
-    Client::new(Duration::from_secs(1), move || {
-        Connection::open(server)?.exchange_block()
-    })
+    moving_server_client(move || server)
+}
+
+/// Creates a client that opens a new TCP connection on each attempt, to the address that `server` then returns.
+pub(crate) fn moving_server_client(server: impl Fn() -> SocketAddr + Send + 'static) -> Client {
+    Client::new(Duration::from_secs(1), move || connect_once(server()))
 }
 
 /// Creates a client that keeps one TCP connection to `server`. If `source` is set, it retries until NAT translates it

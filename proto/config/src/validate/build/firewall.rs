@@ -53,7 +53,7 @@ fn build_rule(block: &Block) -> Result<FirewallRule, Problem> {
     })
 }
 
-fn build_flow_conditions(block: &Block) -> Result<FlowConditions, Problem> {
+pub(super) fn build_flow_conditions(block: &Block) -> Result<FlowConditions, Problem> {
     Ok(FlowConditions {
         tenants: block.get_all(&TENANT)?,
         ingress: block.get_all(&INGRESS_INTERFACE)?,

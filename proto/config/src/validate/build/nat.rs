@@ -1,9 +1,10 @@
-//! Builds source NAT pools and 1:1 mappings.
+//! Builds source NAT pools, 1:1 mappings and NAT rules.
 
 use crate::candidate::Block;
 use crate::problem::Problem;
+use crate::schema::firewall::{RULE_ENABLED, RULE_NUMBER};
 use crate::schema::nat as schema;
-use crate::valid::{BidirectionalNat, NatPool, PoolEntry};
+use crate::valid::{BidirectionalNat, NatPool, NatRule, PoolEntry};
 
 pub(super) fn build_nat_pools(router: &Block) -> Result<Vec<NatPool>, Problem> {
     let entry = |entry: &Block| {
@@ -29,4 +30,22 @@ pub(super) fn build_nat_mappings(interface: &Block) -> Result<Vec<BidirectionalN
             egress: block.find(&schema::BIDIRECTIONAL_NAT_EGRESS)?,
         })
     })
+}
+
+pub(super) fn build_nat_rules(router: &Block) -> Result<Vec<NatRule>, Problem> {
+    let mut rules = Vec::new();
+    for block in router.blocks(&schema::NAT_RULE) {
+        if block.get(&RULE_ENABLED)? {
+            rules.push(NatRule {
+                number: block.get(&RULE_NUMBER)?,
+                conditions: super::firewall::build_flow_conditions(block)?,
+                action: block.get(&schema::NAT_ACTION)?,
+                to_address: block.find(&schema::TO_ADDRESS)?,
+                port_mode: block.get(&schema::PORT_MODE)?,
+                to_port: block.find(&schema::TO_PORT)?,
+            });
+        }
+    }
+    rules.sort_by_key(|it| it.number);
+    Ok(rules)
 }

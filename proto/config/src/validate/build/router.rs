@@ -62,9 +62,11 @@ pub(super) fn build_router<'a>(
         session_limits: super::sessions::build_session_limits(block)?,
         dns_timeout: super::sessions::dns_timeout(block)?,
         resolvers: block.child_or_self(&DNS).get_all(&DNS_SERVER)?,
+        dns: crate::validate::dns::build_dns_names(block)?,
         redundancy_groups: block.map_blocks(&REDUNDANCY_GROUP, build_group)?,
         service_routes: build_all(routes, |route| service_route(view, route))?,
         nat_pools: super::nat::build_nat_pools(block)?,
+        nat_rules: super::nat::build_nat_rules(block)?,
         static_routes: build_all(static_routes, |route| static_route(view, route))?,
         protocols: routing::build_protocols(view)?,
         membership_interfaces: super::multicast::membership_interfaces(view)?,
@@ -189,6 +191,7 @@ fn next_hop(router: &view::Router<'_>, hop: &Block) -> Result<NextHop, Problem> 
     Ok(NextHop {
         via: interface.to_node_interface()?,
         gateway_v4: gateways.iter().find_map(as_ipv4),
+        leased_routes: crate::valid::LeasedRoutes::new(),
         gateway_v6: gateways.iter().find_map(as_ipv6),
         pool: hop.find(&crate::schema::nat::NEXT_HOP_NAT_POOL)?,
     })
@@ -209,6 +212,10 @@ fn as_ipv6(ip: &IpAddr) -> Option<Ipv6Addr> {
 }
 
 fn static_route(router: &view::Router<'_>, block: &Block) -> Result<StaticRoute, Problem> {
+    let named = block.map_blocks(&NEXT_HOP_INTERFACE, |hop| {
+        let interface = router.named_interface(hop, &HOP_INTERFACE_NODE, &HOP_INTERFACE)?;
+        interface.to_node_interface()
+    })?;
     let target = if block.get(&BLACKHOLE)? {
         StaticTarget::Blackhole
     } else if block.get(&RECURSIVE)? {
@@ -218,14 +225,14 @@ fn static_route(router: &view::Router<'_>, block: &Block) -> Result<StaticRoute,
             let mut interfaces = node.interfaces();
             interfaces.find(|interface| interface.subnet_of(gateway).is_some())
         });
-        let via = build_all(by_node, view::Interface::to_node_interface)?;
+        let via = if named.is_empty() {
+            build_all(by_node, view::Interface::to_node_interface)?
+        } else {
+            named
+        };
         StaticTarget::Gateway { gateway, via }
     } else {
-        let via = |hop| {
-            let interface = router.named_interface(hop, &HOP_INTERFACE_NODE, &HOP_INTERFACE)?;
-            interface.to_node_interface()
-        };
-        StaticTarget::OnLink(block.map_blocks(&NEXT_HOP_INTERFACE, via)?)
+        StaticTarget::OnLink(named)
     };
     Ok(StaticRoute {
         prefix: block.get(&DESTINATION_PREFIX)?,

@@ -10,6 +10,7 @@ use crate::valid::{ProbeProfile, Reachability, RouteOptions};
 pub(super) fn build_route_options(router: &Block, route: &Block) -> Result<RouteOptions, Problem> {
     let detection = route.block(&schema::REACHABILITY);
     let detection = detection.filter(|it| it.is_true(&PROBING_ENABLED));
+    let failback_delay = route.get_seconds(&schema::FAILBACK_DELAY)?;
     Ok(RouteOptions {
         nat_target: route.find(&NAT_TARGET)?,
         port_target: route.find(&PORT_TARGET)?,
@@ -17,6 +18,7 @@ pub(super) fn build_route_options(router: &Block, route: &Block) -> Result<Route
         vector: route.find(&schema::ROUTE_VECTOR)?,
         weight: route.get(&schema::ROUTE_WEIGHT)?,
         tenants: route.get_all(&schema::ROUTE_TENANT)?,
+        failback_delay: route.is_true(&schema::FAILBACK).then_some(failback_delay),
         reachability: detection
             .map(|it| build_reachability(router, it))
             .transpose()?,

@@ -10,19 +10,31 @@ use crate::findings::Findings;
 use crate::problem::Problem;
 use crate::schema::Leaf;
 use crate::schema::dhcp::{
-    ADDRESS_OPTIONS, CLIENT_ROUTE, CUSTOM, CUSTOM_OPTION_CODE, CUSTOM_OPTION_VALUE, DOMAIN_NAME,
-    ENCODED_TYPE, INTERFACE_MTU, ROUTE_DESTINATION, ROUTE_GATEWAY, ROUTERS,
+    ADDRESS_OPTIONS, BOOT_CLIENT, BOOT_CLIENT_TYPE, BOOT_FILE, CLIENT_BOOT_FILE, CLIENT_ROUTE,
+    CUSTOM, CUSTOM_OPTION_CODE, CUSTOM_OPTION_VALUE, DOMAIN_NAME, ENCODED_TYPE, INTERFACE_MTU,
+    NEXT_SERVER, ROUTE_DESTINATION, ROUTE_GATEWAY, ROUTERS,
 };
 use crate::valid::DhcpOptions;
+
+/// The length of the `file` field of a DHCP message, without its final zero byte.
+const MAX_BOOT_FILE_BYTES: usize = 127;
 
 pub(super) fn build_dhcp_options(block: &Block) -> Result<DhcpOptions, Problem> {
     let mut options = DhcpOptions {
         domain_name: block.find(&DOMAIN_NAME)?,
         mtu: block.find(&INTERFACE_MTU)?,
+        next_server: block.find(&NEXT_SERVER)?,
+        boot_file: block.find(&BOOT_FILE)?,
         ..DhcpOptions::default()
     };
     for (code, leaf) in ADDRESS_OPTIONS.iter().filter(|(_, leaf)| block.has(leaf)) {
         options.address_lists.insert(*code, block.get_all(leaf)?);
+    }
+    for client in block.blocks(&BOOT_CLIENT) {
+        let file = client.get(&CLIENT_BOOT_FILE)?;
+        options
+            .boot_files
+            .insert(client.get(&BOOT_CLIENT_TYPE)?, file);
     }
     for route in block.blocks(&CLIENT_ROUTE) {
         if let IpNet::V4(prefix) = route.get(&ROUTE_DESTINATION)? {
@@ -42,6 +54,11 @@ pub(super) fn check_dhcp_options(block: &Block, subnet: Ipv4Net, findings: &mut 
         check_ipv4(block, leaf, findings);
     }
     check_on_link(block, &ROUTERS, subnet, findings);
+    check_ipv4(block, &NEXT_SERVER, findings);
+    check_boot_file(block, &BOOT_FILE, findings);
+    for client in block.blocks(&BOOT_CLIENT) {
+        check_boot_file(client, &CLIENT_BOOT_FILE, findings);
+    }
     for route in block.blocks(&CLIENT_ROUTE) {
         check_on_link(route, &ROUTE_GATEWAY, subnet, findings);
         if let Some(IpNet::V6(_)) = route.get_if_valid(&ROUTE_DESTINATION) {
@@ -59,6 +76,16 @@ pub(super) fn check_dhcp_options(block: &Block, subnet: Ipv4Net, findings: &mut 
         } else if let Err(problem) = encode_custom_option(custom) {
             findings.error(problem);
         }
+    }
+}
+
+fn check_boot_file(block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
+    if block
+        .value_texts(leaf)
+        .any(|it| !(1..=MAX_BOOT_FILE_BYTES).contains(&it.len()))
+    {
+        let reason = format!("it must have 1 to {MAX_BOOT_FILE_BYTES} bytes");
+        findings.error(block.leaf_problem(leaf, reason, "type a name such as pxelinux.0"));
     }
 }
 
@@ -92,7 +119,7 @@ pub(super) fn check_on_link(
     }
 }
 
-fn encode_custom_option(custom: &Block) -> Result<Vec<u8>, Problem> {
+pub(super) fn encode_custom_option(custom: &Block) -> Result<Vec<u8>, Problem> {
     let kind: String = custom.get_if_valid(&ENCODED_TYPE).unwrap_or_default();
     let encode_one = |text: &str| {
         Some(match kind.as_str() {

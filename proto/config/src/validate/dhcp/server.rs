@@ -10,8 +10,9 @@ use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::problem::Problem;
 use crate::schema::dhcp::{
-    ADDRESS_POOL, ASSIGNED_ADDRESS, CLIENT_IDENTIFIER, END_ADDRESS, LINK_LAYER_ADDRESS,
-    MAX_LEASE_TIME, SERVER_NAME, START_ADDRESS, STATIC_ASSIGNMENT,
+    ADDRESS_POOL, ASSIGNED_ADDRESS, ASSIGNED_HOST_NAME, CLIENT_IDENTIFIER, END_ADDRESS,
+    LINK_LAYER_ADDRESS, MAX_LEASE_TIME, MAX_LEASES_PER_HOST, SERVER_NAME, START_ADDRESS,
+    STATIC_ASSIGNMENT,
 };
 use crate::schema::interface::{IP_ADDRESS, PREFIX_LENGTH};
 use crate::valid::{DhcpAssignment, DhcpHost, DhcpOptions, DhcpPool, DhcpServer};
@@ -29,6 +30,7 @@ pub(super) fn build_dhcp_server(address: &Block, entry: &Block) -> Result<DhcpSe
         for block in parent.blocks(&STATIC_ASSIGNMENT) {
             let assignment = DhcpAssignment {
                 host: assigned_host(block)?,
+                host_name: block.find(&ASSIGNED_HOST_NAME)?,
                 options: inherited.overridden_by(&options::build_dhcp_options(block)?),
             };
             assignments.insert(block.get(&ASSIGNED_ADDRESS)?, assignment);
@@ -47,6 +49,7 @@ pub(super) fn build_dhcp_server(address: &Block, entry: &Block) -> Result<DhcpSe
     Ok(DhcpServer {
         address: server_subnet(address, entry)?,
         lease_seconds: entry.get(&MAX_LEASE_TIME)?,
+        max_leases_per_host: entry.find(&MAX_LEASES_PER_HOST)?,
         name: entry.find(&SERVER_NAME)?,
         options: options::build_dhcp_options(entry)?,
         pools,

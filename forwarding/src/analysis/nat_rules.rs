@@ -1,0 +1,127 @@
+//! The effect of the ordered NAT rules on which flows are delivered, and where.
+
+use session::policy::{RangeSet, SourceAddress, interface_key, protocol_key_range, transport_key};
+use types::{FlowKey, Giid, Name, Protocol};
+
+use super::classes::{SenderClass, all_addresses_of_family, valid_transports};
+use super::diagram::Node;
+use super::reach::{RegionBuilder, RoutingOutcome};
+use super::target::{DeliveryTarget, transports_before_nat};
+use crate::pipeline::Delivery;
+
+/// What the flows that get a source address depend on: the sender's interface and tenant, the target, the egress
+/// interface, and whether there is an address without a rule and with a rule that names none.
+pub(super) type TranslationKey<'a> = (Giid, Option<&'a Name>, DeliveryTarget, Giid, [bool; 2]);
+
+impl<'a> RegionBuilder<'a, '_> {
+    /// The flows of `sender` on the path `delivery` that are not dropped for lack of a source NAT address. `key` is one
+    /// flow of their class, within which only the matching NAT rule differs.
+    pub(super) fn translatable_flows(
+        &mut self,
+        sender: &SenderClass<'a>,
+        (key, delivery): (&FlowKey, &Delivery<'a>),
+        target: DeliveryTarget,
+    ) -> Node {
+        let (decider, ingress) = (self.input.decider(), sender.interface.plan.giid);
+        let Some(egress) = delivery.egress else {
+            return Node::ALL;
+        };
+        let works = |chosen| {
+            let source = decider.translated_source((ingress, key), (delivery, egress), chosen);
+            source.is_ok()
+        };
+        let (rules, by_default) = (decider.policy().source_rules().rules(), works(None));
+        let default = if by_default { Node::ALL } else { Node::NONE };
+        if rules.is_empty() {
+            return default;
+        }
+        let (exit, by_egress) = (egress.hop.interface, works(Some(SourceAddress::Egress)));
+        if by_default && by_egress {
+            return Node::ALL;
+        }
+        let cached = (
+            ingress,
+            sender.tenant,
+            target,
+            exit,
+            [by_default, by_egress],
+        );
+        *self.translation_cache.entry(cached).or_insert_with(|| {
+            let applicable = rules.iter().filter(|it| {
+                it.conditions.matches_sender(ingress, sender.tenant)
+                    && it.conditions.egress.matches(interface_key(Some(exit)))
+            });
+            let nodes = applicable.map(|rule| {
+                let leaf =
+                    Node::rule_leaf(0, by_egress || rule.action.address != SourceAddress::Egress);
+                target.matching_flows_diagram(self.diagrams, &rule.conditions, leaf)
+            });
+            let nodes: Vec<_> = nodes.collect();
+            let first = self.diagrams.first_match(&nodes);
+            self.diagrams.allowed_flows(first, default)
+        })
+    }
+
+    /// The flows of `sender` that NAT rules redirect to the router, in disjoint sets with their outcomes.
+    pub(super) fn redirected_flows(
+        &mut self,
+        sender: &SenderClass<'a>,
+    ) -> Vec<(RoutingOutcome, Node)> {
+        let rules = self.input.decider().policy().redirects().rules();
+        if rules.is_empty() {
+            return Vec::new();
+        }
+        let is_ipv4 = sender.sample_address.is_ipv4();
+        let hosts = all_addresses_of_family(is_ipv4).difference(&self.input.non_host_addresses());
+        let ports = RangeSet::from((1, u16::MAX.into()));
+        let sets = [&hosts, &valid_transports(is_ipv4), &sender.sources, &ports];
+        let mut rest = self.diagrams.match_field_sets(sets.map(Some), Node::ALL);
+        let (ingress, mut all) = (sender.interface.plan.giid, Vec::new());
+        for rule in rules {
+            if !rule.conditions.matches_sender(ingress, sender.tenant) {
+                continue;
+            }
+            let on_arrival = DeliveryTarget::UNTRANSLATED;
+            let matching =
+                on_arrival.matching_flows_diagram(self.diagrams, &rule.conditions, Node::ALL);
+            let flows = self.diagrams.restrict(rest, matching);
+            rest = self.diagrams.restrict_to_complement(rest, matching);
+            for (outcome, transports) in self.redirect_outcomes(sender, rule.action.port) {
+                let sets = [None, Some(&transports), None, None];
+                let part = self.diagrams.match_field_sets(sets, Node::ALL);
+                all.push((outcome, self.diagrams.restrict(flows, part)));
+            }
+        }
+        all.retain(|(_, flows)| *flows != Node::NONE);
+        all
+    }
+
+    /// The outcomes of the flows of `sender` that are redirected to `port`, each with its transports on arrival.
+    fn redirect_outcomes(
+        &mut self,
+        sender: &SenderClass<'a>,
+        port: Option<u16>,
+    ) -> Vec<(RoutingOutcome, RangeSet)> {
+        let address = sender.interface.redirect_address(sender.sample_address);
+        let own = address.and_then(|it| self.input.topology.own_address(it));
+        let Some((address, own)) = address.zip(own) else {
+            let dropped = RoutingOutcome::undeliverable(DeliveryTarget::UNTRANSLATED);
+            return vec![(dropped, RangeSet::all())];
+        };
+        let keys = |protocol| match port {
+            Some(port) => (transport_key(protocol, port), transport_key(protocol, port)),
+            None => protocol_key_range(protocol),
+        };
+        let translated = [Protocol::TCP, Protocol::UDP]
+            .map(keys)
+            .into_iter()
+            .collect();
+        let mut all = Vec::new();
+        self.add_router_address(sender, (address, own), translated, |mut outcome, keys| {
+            outcome.target = DeliveryTarget::Redirected(address, port);
+            let arriving = port.map_or_else(|| keys.clone(), |it| transports_before_nat(keys, it));
+            all.push((outcome, arriving));
+        });
+        all
+    }
+}

@@ -1,0 +1,119 @@
+//! Decides which source port a translated session asks for, and which ports it must leave to others.
+
+use std::net::IpAddr;
+
+use nat::SourcePort;
+use session::policy::{PortMode, transport_key};
+use types::{DropReason, Endpoint, FlowKey, Protocol};
+
+use super::classify::reply_key;
+use super::punt::DNS_PORT;
+use crate::state::env::BatchEnv;
+
+/// The ports of DHCP, BGP and BFD, whose packets reach the router before any session is looked up.
+const PUNTED_PORTS: [(Protocol, u16); 5] = [
+    (Protocol::UDP, 67),
+    (Protocol::UDP, 68),
+    (Protocol::TCP, 179),
+    (Protocol::UDP, 3_784),
+    (Protocol::UDP, 4_784),
+];
+
+/// The choice of a port on one NAT address, for a new session.
+#[derive(Clone, Copy)]
+pub(super) struct SourcePortChoice<'a> {
+    env: &'a BatchEnv,
+    /// The session's key, after destination NAT.
+    key: &'a FlowKey,
+    external: IpAddr,
+    mode: PortMode,
+}
+
+impl<'a> SourcePortChoice<'a> {
+    pub(super) fn new(
+        env: &'a BatchEnv,
+        key: &'a FlowKey,
+        external: IpAddr,
+        mode: PortMode,
+    ) -> Self {
+        // If a server reaches itself through its forward, its own port could give both directions the same key.
+        let is_loop = key.src == key.dst;
+        Self {
+            env,
+            key,
+            external,
+            mode: if is_loop { PortMode::Random } else { mode },
+        }
+    }
+
+    /// Whether the session asks for its own source port.
+    pub(super) const fn source_port(self) -> SourcePort {
+        match self.mode {
+            PortMode::Keep | PortMode::Static => SourcePort::Keep,
+            PortMode::Random => SourcePort::Replace,
+        }
+    }
+
+    /// The port that is forwarded to the session's source, if any.
+    pub(super) fn forwarded_port(self) -> Option<u16> {
+        let (policy, FlowKey { src, protocol, .. }) = (&self.env.topology.plan.policy, *self.key);
+        let port = policy.forwarded_port(protocol, src, self.external)?;
+        (self.mode != PortMode::Random && !PUNTED_PORTS.contains(&(protocol, port))).then_some(port)
+    }
+
+    /// The endpoint that the session takes even if other hosts use it for other destinations: its forwarded port, or a
+    /// static one.
+    pub(super) fn pinned(self) -> Option<Endpoint> {
+        let own = self.key.src.port;
+        let is_static = || self.mode == PortMode::Static && !self.is_reserved(own);
+        let port = self
+            .forwarded_port()
+            .or_else(|| is_static().then_some(own))?;
+        self.is_unused(port).then(|| self.public(port))
+    }
+
+    /// Whether `port` belongs to a port forward or to the router.
+    pub(super) fn is_reserved(self, port: u16) -> bool {
+        let policy = &self.env.topology.plan.policy;
+        policy.is_port_reserved(self.key.protocol, self.public(port)) || self.is_router_port(port)
+    }
+
+    /// Whether a service of the router can listen on `port` of the NAT address.
+    pub(super) fn is_router_port(self, port: u16) -> bool {
+        let (topology, protocol) = (&self.env.topology, self.key.protocol);
+        let own = topology.own_address(self.external);
+        let Some(home) = own.and_then(|it| topology.interface(it.port)) else {
+            return false;
+        };
+        let rules = topology.plan.policy.nat().interface(home.plan.giid);
+        PUNTED_PORTS.contains(&(protocol, port))
+            || port == DNS_PORT
+            || rules.is_some_and(|it| it.service_ports.contains(transport_key(protocol, port)))
+    }
+
+    /// Whether no session with a steering alias has the key that replies to `port` would have.
+    pub(super) fn is_unused(self, port: u16) -> bool {
+        let aliases = &self.env.shared.steering.aliases;
+        aliases
+            .get(&reply_key(self.key, self.public(port)))
+            .is_none()
+    }
+
+    /// Checks that the session would get a port without an eviction. The address must have port blocks.
+    pub(super) fn check_available(self) -> Result<(), DropReason> {
+        let (key, now, own) = (self.key, self.env.now, self.key.src.port);
+        let wants_own =
+            self.source_port() == SourcePort::Keep && !self.is_reserved(own) && self.is_unused(own);
+        let mut nat = self.env.shared.nat.lock();
+        if self.pinned().is_some_and(|it| nat.can_pin_flow(key, it))
+            || wants_own && nat.can_keep_port(key, self.external, now)
+        {
+            return Ok(());
+        }
+        nat.check_flow(key, self.external, now)
+    }
+
+    const fn public(self, port: u16) -> Endpoint {
+        Endpoint::new(self.external, port)
+    }
+}

@@ -1,0 +1,198 @@
+//! `tandem lab bench dns`: compares the rate of cached DNS answers with that of dnsmasq on a Linux router.
+
+use std::io::ErrorKind;
+use std::net::UdpSocket;
+use std::process::{Command, ExitCode};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use lab::failure::OutputFormat;
+use lab::host::Host;
+use lab::process::Process;
+use lab::progress::Progress;
+use lab::sandbox::{self, Sandbox};
+use lab::topology::SingleNodeNetwork;
+use lab::topology::pair_witness::{CLIENT, LAN_GATEWAY, SERVER};
+use nix::unistd::Pid;
+use runtime::Clock;
+
+use super::routers::{RouterVariant, RunningRouter};
+use crate::forwarding::{GENERATOR_CORE, NODE_CORE, check_cores, set_affinity};
+use crate::peer::{check_programs, program_path};
+use crate::report::{print_conclusion, ratio_case};
+
+const MIN_RATE_RATIO: f64 = 0.8;
+const DNS_PORT: u16 = 53;
+/// The number of different names, all of which are in the cache.
+const NAME_COUNT: u16 = 1_000;
+/// The number of queries that the client keeps in progress.
+const QUERIES_IN_PROGRESS: u16 = 100;
+/// The client takes its queries in progress for lost after this time without an answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(200);
+const WARM_UP_TIMEOUT: Duration = Duration::from_secs(30);
+/// The address in every answer.
+const ANSWER: [u8; 4] = [198, 51, 100, 80];
+/// The routers and the client may each use both cores.
+const CORES: [usize; 2] = [GENERATOR_CORE, NODE_CORE];
+
+/// Options of `tandem lab bench dns`.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "Exit status:
+  0 the target was met   1 it was missed, or the lab failed   2 a package is missing
+
+Needs two cores.
+
+Examples:
+  tandem lab bench dns
+  tandem lab bench dns --rounds 5 --json")]
+pub struct DnsArgs {
+    /// Duration of each measurement.
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=60))]
+    pub seconds: u8,
+    /// Number of rounds. The target applies to the median.
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=25))]
+    pub rounds: u8,
+    /// Print the results as one JSON object on the last line.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Runs the benchmark. The process must not have started a thread.
+pub(crate) fn run(args: &DnsArgs) -> ExitCode {
+    let audience = OutputFormat::from_json_flag(args.json);
+    if let Err(missing) = check_programs(&[("dnsmasq", "dnsmasq-base"), ("nft", "nftables")]) {
+        return audience.report_error(&missing.to_string(), crate::EXIT_MISSING_PACKAGE);
+    }
+    sandbox::run_sandboxed(audience, |sandbox| {
+        check_cores()?;
+        let clock = Clock::start();
+        let progress = Progress::new(clock);
+        let span = Duration::from_secs(args.seconds.into());
+        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+        for round in 1..=args.rounds {
+            for (router, rates) in [
+                (RouterVariant::Tandem, &mut ours),
+                (RouterVariant::Linux, &mut theirs),
+            ] {
+                progress.step(&format!("round {round}: {}", router.name()));
+                rates.push(measure_router(router, sandbox, span, clock)?);
+            }
+        }
+        progress.end();
+        let baseline = ("dnsmasq on Linux", theirs.as_slice());
+        let case = ratio_case("cached answers", &ours, baseline, MIN_RATE_RATIO);
+        Ok(print_conclusion("dns", "answers/s", &[case], args.json))
+    })
+}
+
+/// Starts `router` and fills its cache. Returns its answers per second during `span`, with the resolver stopped.
+fn measure_router(
+    router: RouterVariant,
+    sandbox: &Sandbox,
+    span: Duration,
+    clock: Clock,
+) -> Result<f64> {
+    let network = SingleNodeNetwork::build()?;
+    set_affinity(Pid::from_raw(0), &CORES)?;
+    let zone = format!("--address=/example/{}", std::net::Ipv4Addr::from(ANSWER));
+    let resolver = start_dnsmasq(&network.sink, sandbox, &[&zone, "--local-ttl=3600"])?;
+    let (mut running, _dnsmasq) = if router == RouterVariant::Linux {
+        let running = RunningRouter::start(router, &network, sandbox)?;
+        let options = [&format!("--server={SERVER}"), "--cache-size=10000"];
+        let dnsmasq = start_dnsmasq(&network.node, sandbox, &options)?;
+        (running, Some(dnsmasq))
+    } else {
+        let path = "config authority router single";
+        let more = format!(
+            "{path} dns server {SERVER}
+             {path} node a device-interface lan network-interface lan dns-forwarder true\n"
+        );
+        let running = RunningRouter::start_tandem_node(&network, sandbox, (&CORES, 1), &more)?;
+        (running, None)
+    };
+    set_affinity(Pid::from_raw(0), &CORES)?;
+    let client = Client::new(&network.generator)?;
+    client.fill_cache(clock)?;
+    drop(resolver);
+    let rate = client.measure_rate(span, clock)?;
+    running.check_running()?;
+    Ok(rate)
+}
+
+fn start_dnsmasq(host: &Host, sandbox: &Sandbox, options: &[&str]) -> Result<Process> {
+    let mut command = Command::new(program_path("dnsmasq")?);
+    command.args(["--no-daemon", "--conf-file=/dev/null", "--log-facility=-"]);
+    command.args(["--no-resolv", "--no-hosts"]).args(options);
+    let log = sandbox.directory().join("dnsmasq.log");
+    Ok(Process::start(host, "dnsmasq", command, &log)?)
+}
+
+/// One host that queries the gateway from one socket.
+struct Client {
+    socket: UdpSocket,
+    queries: Vec<Vec<u8>>,
+}
+
+impl Client {
+    fn new(host: &Host) -> Result<Self> {
+        let socket = host.run(|| UdpSocket::bind((CLIENT, 0)))??;
+        socket.set_read_timeout(Some(ANSWER_TIMEOUT))?;
+        let query = |id: u16| {
+            let header = [id, 0x0100, 1, 0, 0, 0].map(u16::to_be_bytes).concat();
+            let question = format!("\x05n{id:04}\x07example\0\0\x01\0\x01");
+            [header, question.into_bytes()].concat()
+        };
+        let queries = (0..NAME_COUNT).map(query).collect();
+        Ok(Self { socket, queries })
+    }
+
+    fn send(&self, query: &[u8]) -> Result<()> {
+        self.socket.send_to(query, (LAN_GATEWAY, DNS_PORT))?;
+        Ok(())
+    }
+
+    /// Waits for a response, and returns its ID if it has the right address.
+    fn receive(&self) -> Result<Option<[u8; 2]>> {
+        let mut buffer = [0; 512];
+        match self.socket.recv(&mut buffer) {
+            Ok(length) => {
+                let response = buffer.get(..length).filter(|it| it.ends_with(&ANSWER));
+                Ok(response.and_then(<[u8]>::first_chunk).copied())
+            }
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn fill_cache(&self, clock: Clock) -> Result<()> {
+        let deadline = clock.now() + WARM_UP_TIMEOUT;
+        for query in &self.queries {
+            self.send(query)?;
+            loop {
+                ensure!(clock.now() < deadline, "the router does not resolve names");
+                match self.receive()? {
+                    Some(id) if query.starts_with(&id) => break,
+                    Some(_) => {}
+                    None => self.send(query)?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends a query for each answer during `span`, and returns the correct answers per second.
+    fn measure_rate(&self, span: Duration, clock: Clock) -> Result<f64> {
+        let mut queries = self.queries.iter().cycle();
+        let (start, mut answers, mut due) = (clock.now(), 0_u32, QUERIES_IN_PROGRESS);
+        while clock.now() < start + span {
+            for query in queries.by_ref().take(due.into()) {
+                self.send(query)?;
+            }
+            let is_answered = self.receive()?.is_some();
+            answers += u32::from(is_answered);
+            due = if is_answered { 1 } else { QUERIES_IN_PROGRESS };
+        }
+        ensure!(answers > 0, "the router does not answer from its cache");
+        Ok(f64::from(answers) / (clock.now() - start).as_secs_f64())
+    }
+}

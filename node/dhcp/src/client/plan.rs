@@ -1,0 +1,151 @@
+//! The settings of one DHCP client, and the choice of its identifier.
+
+use config::valid::{DeviceInterface, DhcpClient, NetworkInterface, Router};
+use types::{Giid, MacAddr};
+
+use super::{ClientIdentity, ClientNetwork, Lease};
+
+/// The settings of the DHCP client on one interface.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct ClientPlan {
+    /// Whether the interface is an uplink whose lease gives it no route.
+    pub(crate) lacks_router: bool,
+    interface: Giid,
+    settings: DhcpClient,
+    /// The identifier that every release sends. It derives from the virtual MAC address or the router's name.
+    legacy_id: Vec<u8>,
+    /// Whether the virtual MAC address is configured. It is then unique, and may be that of a replaced router.
+    has_configured_mac: bool,
+}
+
+impl ClientPlan {
+    pub(crate) fn new(
+        router: &Router,
+        device: &DeviceInterface,
+        interface: &NetworkInterface,
+    ) -> Self {
+        let mac = device.virtual_mac_v4();
+        Self {
+            lacks_router: router.is_uplink_without_route(interface),
+            interface: interface.giid,
+            settings: interface.dhcp_client.clone(),
+            // Both nodes must send the same identifier, even from different MAC addresses.
+            legacy_id: match mac {
+                Some(mac) => [&[1][..], &mac.0].concat(),
+                None => format!("\0{}-{}", router.name, interface.giid.0).into_bytes(),
+            },
+            has_configured_mac: mac.is_some() && device.shared_phys_address.is_some(),
+        }
+    }
+
+    /// The client identifier, and whether its default derives from the cluster's name. The `last` lease decides that,
+    /// so an interface keeps the identifier of its first lease.
+    pub(crate) fn identifier(
+        &self,
+        last: Option<&Lease>,
+        network: &impl ClientNetwork,
+    ) -> (Vec<u8>, bool) {
+        let recorded = last.map(|it| it.details.has_cluster_id);
+        let has_cluster_id = recorded.unwrap_or_else(|| network.allows_cluster_identifier());
+        let id = match &self.settings.identifier {
+            Some(configured) => configured.clone(),
+            None if has_cluster_id && !self.has_configured_mac => {
+                format!("\0{}-{}", network.cluster_name(), self.interface.0).into_bytes()
+            }
+            None => self.legacy_id.clone(),
+        };
+        (id, has_cluster_id)
+    }
+
+    /// The identity of a client with the source address `mac`, and the result of [`ClientPlan::identifier`].
+    pub(crate) fn identity(
+        &self,
+        mac: MacAddr,
+        (id, has_cluster_id): (Vec<u8>, bool),
+    ) -> ClientIdentity {
+        ClientIdentity {
+            mac,
+            id,
+            has_cluster_id,
+            settings: self.settings.clone(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::net::Ipv4Addr;
+
+    use wire::arp::HostAddresses;
+
+    use super::*;
+    use crate::client::{LeaseDetails, UplinkHealth};
+
+    /// A cluster with its name, and whether it is at version 17.
+    struct Cluster(&'static str, bool);
+
+    impl ClientNetwork for Cluster {
+        fn cluster_name(&self) -> &str {
+            self.0
+        }
+        fn allows_cluster_identifier(&self) -> bool {
+            self.1
+        }
+        fn uplink_health(&self, _: Giid, _: Option<Ipv4Addr>) -> UplinkHealth {
+            UplinkHealth::Working
+        }
+        fn listen_for_arp(&mut self, _: bool) {}
+        fn arp_replies(&self) -> Vec<(Giid, HostAddresses)> {
+            Vec::new()
+        }
+    }
+
+    fn stored_lease(has_cluster_id: bool) -> Lease {
+        Lease {
+            address: "203.0.113.50/24".parse().unwrap(),
+            gateway: None,
+            resolvers: Vec::new(),
+            server: Ipv4Addr::new(203, 0, 113, 10),
+            next_hop: MacAddr([4; 6]),
+            renews_ms: 0,
+            rebinds_ms: 0,
+            expires_ms: 0,
+            details: LeaseDetails {
+                has_cluster_id,
+                ..LeaseDetails::default()
+            },
+        }
+    }
+
+    #[test]
+    fn a_new_client_uses_the_cluster_name_and_an_existing_one_keeps_its_identifier() {
+        let mut plan = ClientPlan {
+            lacks_router: false,
+            interface: Giid(2),
+            settings: DhcpClient {
+                identifier: None,
+                options: BTreeMap::new(),
+                requested_options: Vec::new(),
+                checks_address: true,
+                uses_routes: true,
+                uses_mtu: true,
+            },
+            legacy_id: b"legacy".to_vec(),
+            has_configured_mac: false,
+        };
+        let id = |plan: &ClientPlan, recorded: Option<bool>, cluster: Cluster| {
+            let last = recorded.map(stored_lease);
+            String::from_utf8(plan.identifier(last.as_ref(), &cluster).0).unwrap()
+        };
+        assert_eq!(id(&plan, None, Cluster("east", true)), "\0east-2");
+        assert_eq!(id(&plan, None, Cluster("west", true)), "\0west-2");
+        assert_eq!(id(&plan, Some(true), Cluster("west", false)), "\0west-2");
+        assert_eq!(id(&plan, None, Cluster("west", false)), "legacy");
+        assert_eq!(id(&plan, Some(false), Cluster("west", true)), "legacy");
+        plan.has_configured_mac = true;
+        assert_eq!(id(&plan, None, Cluster("west", true)), "legacy");
+        plan.settings.identifier = Some(b"own".to_vec());
+        assert_eq!(id(&plan, Some(false), Cluster("west", true)), "own");
+    }
+}

@@ -1,0 +1,214 @@
+//! dnsmasq's configuration file, command line and log.
+
+use std::io;
+use std::net::IpAddr;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use config::valid::{DnsDomain, DnsNames, DnsRecord};
+use runtime::daemon::DaemonPolicy;
+use tokio::process::Command;
+
+use super::link::{HOSTS_DIRECTORY, query_source_address};
+use crate::plan::Plan;
+use crate::traffic::MAX_PENDING_QUERIES;
+
+const CONFIGURATION_PATH: &str = "/run/dnsmasq.conf";
+/// dnsmasq's own limit of queries in progress. The forwarder's limits apply first. The rest is for queries that may
+/// only use the cache, and for identical queries, which dnsmasq keeps four times as long.
+const FORWARD_MAX: usize = MAX_PENDING_QUERIES * 3 / 2;
+/// The number of TCP connections that dnsmasq serves at a time, each with a process.
+const MAX_CONNECTIONS: usize = 150;
+/// The same for dnsmasq before 2.90, which has no option for it.
+const DEFAULT_MAX_CONNECTIONS: usize = 20;
+const OPTION_TEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// The beginnings of the messages of normal operation. dnsmasq writes no severity to its standard error.
+const ROUTINE_MESSAGES: [&str; 8] = [
+    "started, ",
+    "compile time options",
+    "using ",
+    "more servers are defined",
+    "read ",
+    "inotify",
+    "cleared cache",
+    "exiting on receipt",
+];
+
+pub(super) const SUPERVISOR_POLICY: DaemonPolicy = DaemonPolicy {
+    max_restart_delay: Duration::from_millis(900),
+    // dnsmasq logs each change of the hosts file.
+    log_filter: |line| {
+        let message = line.split_once(": ").map_or(line, |(_, message)| message);
+        let is_hosts_change = message.contains(HOSTS_DIRECTORY) && !is_warning(message);
+        Some(if is_hosts_change { "" } else { message })
+    },
+    is_warning,
+    log_failure: |message, again_in| tracing::warn!(?again_in, "{message}"),
+};
+
+fn is_warning(message: &str) -> bool {
+    !ROUTINE_MESSAGES.iter().any(|it| message.starts_with(it))
+}
+
+/// Renders dnsmasq's configuration file; `None` if `plan` has no DNS forwarder.
+pub(super) fn configuration(plan: &Plan) -> Option<String> {
+    if plan.dns_listen_addresses.is_empty() {
+        return None;
+    }
+    let mut lines = vec![
+        "cache-size=10000".to_owned(),
+        format!("dns-forward-max={FORWARD_MAX}"),
+        "edns-packet-max=1232".to_owned(),
+        "domain-needed".to_owned(),
+        "fast-dns-retry".to_owned(),
+        format!("hostsdir={HOSTS_DIRECTORY}"),
+    ];
+    lines.extend(plan.resolvers.iter().map(|it| server_line("", *it)));
+    let (names, reverse) = (&plan.zones.names, plan.zones.local_reverse_domains.iter());
+    let local = reverse.map(|it| (it, &DnsDomain::Local));
+    for (name, domain) in names.domains.iter().chain(local) {
+        lines.extend(domain_lines(name, domain));
+    }
+    for (name, records) in &names.records {
+        lines.extend(records.iter().map(|it| record_line(name, it)));
+        if records.iter().any(|it| matches!(it, DnsRecord::Address(_))) {
+            lines.extend(local_name_lines(names, name));
+        }
+    }
+    Some(lines.join("\n") + "\n")
+}
+
+fn server_line(scope: &str, server: IpAddr) -> String {
+    format!("server={scope}{server}@{}", query_source_address(server))
+}
+
+fn domain_lines(pattern: &str, domain: &DnsDomain) -> Vec<String> {
+    let scope = format!("/{pattern}/");
+    match domain {
+        DnsDomain::Local => vec![format!("local={scope}")],
+        DnsDomain::Servers(servers) => servers.iter().map(|it| server_line(&scope, *it)).collect(),
+        DnsDomain::Upstream => vec![format!("server={scope}#")],
+    }
+}
+
+/// The lines that keep every query for `name` local, while those for the names below it are forwarded as before.
+fn local_name_lines(names: &DnsNames, name: &str) -> Vec<String> {
+    let domain = names.domain_of(name).unwrap_or(&DnsDomain::Upstream);
+    if *domain == DnsDomain::Local || names.domains.contains_key(name) {
+        return Vec::new();
+    }
+    let below = domain_lines(&format!("*.{name}"), domain);
+    [domain_lines(name, &DnsDomain::Local), below].concat()
+}
+
+fn record_line(name: &str, record: &DnsRecord) -> String {
+    match record {
+        DnsRecord::Address(address) => format!("host-record={name},{address}"),
+        DnsRecord::AliasOf(target) => format!("cname={name},{target}"),
+        DnsRecord::Text(text) => {
+            let escaped = text.replace('\\', "\\\\").replace('"', "\\\"");
+            format!("txt-record={name},\"{escaped}\"")
+        }
+        DnsRecord::MailExchanger { host, priority } => format!("mx-host={name},{host},{priority}"),
+        DnsRecord::Service {
+            host,
+            port,
+            priority,
+            weight,
+        } => format!("srv-host={name},{host},{port},{priority},{weight}"),
+    }
+}
+
+/// Finds out how many TCP connections `program` can serve at a time.
+pub(super) async fn connection_limit(program: &Path) -> usize {
+    let mut command = Command::new(program);
+    command.env_clear().kill_on_drop(true);
+    command.args(["--test", "--conf-file=/dev/null", "--max-tcp-connections=1"]);
+    command.stdin(Stdio::null());
+    command.stdout(Stdio::null()).stderr(Stdio::null());
+    match tokio::time::timeout(OPTION_TEST_TIMEOUT, command.status()).await {
+        Ok(Ok(status)) if !status.success() => DEFAULT_MAX_CONNECTIONS,
+        // The start reports a program that does not run.
+        Ok(_) | Err(_) => MAX_CONNECTIONS,
+    }
+}
+
+/// Writes dnsmasq's configuration in the namespace, and returns its command line.
+pub(super) fn command(
+    program: &Path,
+    configuration: &str,
+    connection_limit: usize,
+) -> io::Result<Command> {
+    std::fs::write(CONFIGURATION_PATH, configuration)?;
+    let mut command = Command::new(program);
+    command.env_clear();
+    command.arg(format!("--conf-file={CONFIGURATION_PATH}"));
+    command.args([
+        "--keep-in-foreground",
+        "--log-facility=-",
+        "--pid-file=",
+        "--no-resolv",
+        "--no-hosts",
+    ]);
+    if connection_limit != DEFAULT_MAX_CONNECTIONS {
+        command.arg(format!("--max-tcp-connections={connection_limit}"));
+    }
+    // dnsmasq changes to the user `nobody`, which an unprivileged user namespace does not have.
+    if std::fs::read("/proc/self/setgroups").is_ok_and(|it| it.starts_with(b"deny")) {
+        command.args(["--user=root", "--group="]);
+    }
+    Ok(command)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::zones::tests::plan_with;
+
+    #[test]
+    fn address_record_hides_neither_its_subdomains_nor_a_configured_domain() {
+        let plan = plan_with(
+            "domain corp.example server 192.0.2.53; record corp.example address 192.0.2.8; \
+             record a.corp.example address 192.0.2.9; record b.example address 192.0.2.10",
+        );
+        let text = configuration(&plan).unwrap();
+        let scopes: Vec<_> = text.lines().filter(|it| it.contains("example/")).collect();
+        let expected = [
+            "server=/corp.example/192.0.2.53@198.19.239.253",
+            "local=/a.corp.example/",
+            "server=/*.a.corp.example/192.0.2.53@198.19.239.253",
+            "local=/b.example/",
+            "server=/*.b.example/#",
+        ];
+        assert_eq!(scopes, expected);
+    }
+
+    #[test]
+    fn text_record_is_quoted() {
+        let line = record_line("a", &DnsRecord::Text(r#"x",\n #"#.into()));
+        assert_eq!(line, r#"txt-record=a,"x\",\\n #""#);
+    }
+
+    #[test]
+    fn unexpected_messages_are_warnings_even_about_the_hosts_file() {
+        let logged = |message: &str| {
+            let line = format!("dnsmasq[2]: {message}");
+            let shown = (SUPERVISOR_POLICY.log_filter)(&line).filter(|it| !it.is_empty());
+            shown.map(is_warning)
+        };
+        assert_eq!(logged("read /run/hosts/leases - 3 names"), None);
+        assert_eq!(logged("using nameserver 192.0.2.53#53"), Some(false));
+        assert_eq!(logged("bad name at /run/hosts/leases line 1"), Some(true));
+        let full = "Maximum number of concurrent DNS queries reached (max: 150)";
+        assert_eq!(logged(full), Some(true));
+    }
+
+    #[tokio::test]
+    async fn dnsmasq_that_rejects_the_connection_option_keeps_its_default() {
+        let limit = connection_limit(Path::new("/bin/false")).await;
+        assert_eq!(limit, DEFAULT_MAX_CONNECTIONS);
+        let limit = connection_limit(Path::new("/bin/true")).await;
+        assert_eq!(limit, MAX_CONNECTIONS);
+    }
+}

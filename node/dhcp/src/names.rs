@@ -1,0 +1,180 @@
+//! The host names of DHCP clients, and the choice of those that the DNS forwarder resolves.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use config::valid::DhcpServer;
+use wire::dhcp::{Message, option};
+
+use crate::plan::Plan;
+use crate::status::GrantedLease;
+
+/// Names that clients cannot claim, because other hosts look them up to find a proxy or a tunnel (CERT VU#598349).
+const RESERVED_HOST_NAMES: [&str; 3] = ["wpad", "isatap", "localhost"];
+
+/// The name that a client gives itself. Option 81 takes precedence over option 12 (RFC 4702 §3.1).
+pub(crate) fn requested_name(message: &Message) -> Option<String> {
+    let from_fqdn = message
+        .client_fqdn()
+        .and_then(|it| host_name_label(it.name));
+    from_fqdn.or_else(|| host_name_label(message.get(option::HOST_NAME)?))
+}
+
+/// The first DNS label of a client's host name, in lower case, if it is safe to print and to publish in DNS.
+fn host_name_label(name: &[u8]) -> Option<String> {
+    let label = name.split(|byte| matches!(byte, b'.' | 0)).next()?;
+    let is_allowed = |it: &u8| it.is_ascii_alphanumeric() || b"-_".contains(it);
+    let is_valid =
+        label.len() < 64 && label.first()?.is_ascii_alphanumeric() && label.iter().all(is_allowed);
+    is_valid.then(|| String::from_utf8_lossy(label).to_ascii_lowercase())
+}
+
+/// `label` in the domain of `address`, in lower case and without a final dot; `None` without a domain.
+pub(crate) fn qualified_name(
+    server: &DhcpServer,
+    address: Ipv4Addr,
+    label: &str,
+) -> Option<String> {
+    let domain = server.domain_name_for(address)?.as_str();
+    Some(format!("{label}.{}", domain.trim_end_matches('.')).to_ascii_lowercase())
+}
+
+/// The names that the DNS forwarder resolves, in the format of hosts(5).
+///
+/// A name goes to the first of: a static DNS record, the `host-name` of a static assignment, a host that has a static
+/// assignment, and any other client. Among equals, the lease that ends last wins.
+pub(crate) fn hosts_file(plan: &Plan, leases: &[GrantedLease]) -> String {
+    let mut leases: Vec<_> = leases.iter().filter(|it| !it.is_declined).collect();
+    leases.sort_by_key(|it| (it.is_assigned, it.expires_ms));
+    let claim = |lease: &GrantedLease| {
+        let (server, label) = (plan.servers.get(&lease.interface)?, &lease.host_name);
+        let is_usable = !label.is_empty()
+            && !RESERVED_HOST_NAMES.contains(&label.as_str())
+            && server.host_name_for(lease.address).is_none();
+        let name = qualified_name(server, lease.address, label).filter(|_| is_usable)?;
+        Some((name, lease.address))
+    };
+    let mut claimed = BTreeMap::new();
+    claimed.extend(leases.into_iter().filter_map(claim));
+    let mut configured = Vec::new();
+    for server in plan.servers.values() {
+        for &address in server.assignments.keys() {
+            let label = server.host_name_for(address);
+            if let Some(name) = label.and_then(|it| qualified_name(server, address, it.as_str())) {
+                claimed.remove(&name);
+                configured.push((name, address));
+            }
+        }
+    }
+    let entries = configured.into_iter().chain(claimed);
+    let lines: Vec<_> = entries
+        .filter(|(name, _)| !plan.reserved_names.contains(name))
+        .map(|(name, address)| format!("{address} {name}\n"))
+        .collect();
+    lines.concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use config::valid::{DhcpAssignment, DhcpHost, DhcpOptions};
+    use rand::rngs::StdRng;
+    use rand::{RngExt as _, SeedableRng as _};
+    use types::{Giid, MacAddr};
+    use wire::dhcp::MessageType;
+
+    use super::*;
+    use crate::server::tests::{server_with_pool, subnet_ip};
+
+    fn name_from(host_name: &[u8], fqdn: &[u8]) -> Option<String> {
+        let mut message = Message::new(MessageType::REQUEST, 1, MacAddr([2; 6]));
+        message.set(option::HOST_NAME, host_name);
+        message.set(option::CLIENT_FQDN, fqdn);
+        requested_name(&message)
+    }
+
+    #[test]
+    fn host_name_is_cut_to_its_first_label_and_invalid_names_are_rejected() {
+        assert_eq!(host_name_label(b"Desk-1.example\0").unwrap(), "desk-1");
+        for name in ["", "-a", "a b", "a\nb", "\x1b[2J", &"a".repeat(64)] {
+            assert_eq!(host_name_label(name.as_bytes()), None);
+        }
+    }
+
+    #[test]
+    fn client_fqdn_in_either_encoding_precedes_the_host_name() {
+        for (fqdn, expected) in [
+            (&b"\x01\0\0New.example"[..], "new"),
+            (b"\x05\0\0\x03New\x07example\0", "new"),
+            (b"\x04\0\0\x03new", "new"),
+            (b"\x05\0\0\x09new", "old"),
+            (b"\x05\0\0\xc0\x0c", "old"),
+            (b"\x05\0\0", "old"),
+            (b"\x01", "old"),
+        ] {
+            assert_eq!(name_from(b"old", fqdn).unwrap(), expected, "{fqdn:?}");
+        }
+    }
+
+    #[test]
+    fn random_name_options_yield_only_plain_labels() {
+        const ALPHABET: &[u8] = b"aZ9-_. #\n\0\x01\x02\x04\x05\xff";
+        let mut accepted = 0;
+        for seed in 0..5_000 {
+            let mut rng = StdRng::seed_from_u64(seed);
+            let [host_name, fqdn] = [4, 9].map(|max_len| {
+                (0..rng.random_range(0..max_len))
+                    .map(|_| ALPHABET[rng.random_range(0..ALPHABET.len())])
+                    .collect::<Vec<_>>()
+            });
+            if let Some(name) = name_from(&host_name, &fqdn) {
+                assert!(name.bytes().all(|it| b"az9-_".contains(&it)), "seed {seed}");
+                accepted += 1;
+            }
+        }
+        assert!(accepted > 100, "{accepted}");
+    }
+
+    #[test]
+    fn names_of_static_assignments_win_over_those_of_dynamic_clients() {
+        let mut server = server_with_pool(10, 19);
+        server.options.domain_name = Some("Example".into());
+        for (last, host_name) in [(5, Some("Printer")), (6, None), (7, Some("wpad"))] {
+            let assignment = DhcpAssignment {
+                host: DhcpHost::Mac(MacAddr([last; 6])),
+                host_name: host_name.map(Into::into),
+                options: DhcpOptions::default(),
+            };
+            server.assignments.insert(subnet_ip(last), assignment);
+        }
+        let mut plan = Plan::default();
+        plan.servers.insert(Giid(1), server);
+        plan.reserved_names.insert("mail.example".to_owned());
+        let names = [
+            (5, "other"),
+            (6, "files"),
+            (10, "files"),
+            (11, "printer"),
+            (12, "mail"),
+            (13, "isatap"),
+            (14, "desk"),
+            (15, "desk"),
+        ];
+        let leases = names.map(|(last, name)| GrantedLease {
+            interface: Giid(1),
+            address: subnet_ip(last),
+            mac: MacAddr([last; 6]),
+            client_id: vec![last],
+            host_name: name.to_owned(),
+            is_assigned: last == 6,
+            is_declined: false,
+            expires_ms: last.into(),
+        });
+        let expected = [
+            "192.0.2.5 printer.example",
+            "192.0.2.7 wpad.example",
+            "192.0.2.15 desk.example",
+            "192.0.2.6 files.example",
+        ];
+        assert!(hosts_file(&plan, &leases).lines().eq(expected));
+    }
+}

@@ -1,0 +1,306 @@
+//! Inspects the packets between the data plane and dnsmasq, and shares dnsmasq among the hosts.
+//!
+//! dnsmasq limits only its totals. A host that has used up its share of the queries in progress still gets answers from
+//! the cache: its queries reach dnsmasq, but if dnsmasq forwards one, the forwarder refuses it in the resolver's place.
+
+mod connections;
+mod queries;
+#[cfg(test)]
+mod tests;
+mod window;
+
+use std::collections::{BTreeSet, VecDeque};
+
+use hickory_proto::op::{MessageType, ResponseCode};
+use types::{DropReason, FlowKey, Giid, Instant, LimitHits, Protocol, Resource, Sender};
+use wire::build::{FrameParts, TcpHeaderSource, rebuild_frame, tcp_reset};
+use wire::{Frame, IpPacket, Payload};
+
+use self::connections::Connections;
+pub(crate) use self::queries::MAX_PENDING_QUERIES;
+use self::queries::{Forwarding, PendingQueries};
+use self::window::Window;
+use crate::dns_message::{DNS_PORT, Summary};
+use crate::resolvers::AnswerLog;
+use crate::zones::Zones;
+
+const DEFAULT_TTL: u8 = 64;
+
+/// The counters of the DNS forwarder since the node started. Those of queries and answers cover UDP.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct DnsCounters {
+    /// Well-formed queries from clients.
+    pub queries: u64,
+    /// Queries to other servers.
+    pub forwarded_queries: u64,
+    /// Queries that now wait for an answer.
+    pub pending_queries: u64,
+    /// Answers to clients.
+    pub answers: u64,
+    /// Answers that needed no other server.
+    pub local_answers: u64,
+    /// Answers with an error other than NXDOMAIN.
+    pub failed_answers: u64,
+    /// TCP connections accepted from clients.
+    pub connections: u64,
+    /// TCP connections that are open now.
+    pub open_connections: u64,
+    /// Exits, hangs and failed starts of dnsmasq.
+    pub daemon_failures: u64,
+}
+
+/// A frame that the DNS forwarder has generated itself.
+#[derive(Debug, Eq, PartialEq)]
+pub enum GeneratedFrame {
+    /// A frame that the data plane must route to a client.
+    ToClient(Vec<u8>),
+    /// A frame for dnsmasq's namespace.
+    ToDnsmasq(Vec<u8>),
+}
+
+/// Decides on each frame between the data plane and dnsmasq.
+pub struct DnsTrafficFilter {
+    queries: PendingQueries,
+    connections: Connections,
+    window: Window,
+    /// The names of the DHCP clients that no other server can know.
+    client_names: BTreeSet<String>,
+    /// The port empties this queue after each batch of frames.
+    generated: VecDeque<GeneratedFrame>,
+    pub(crate) limit_hits: LimitHits,
+    pub(crate) resolver_answers: AnswerLog,
+    has_replied: bool,
+    counters: DnsCounters,
+}
+
+impl DnsTrafficFilter {
+    pub(crate) fn new() -> Self {
+        Self {
+            queries: PendingQueries::new(),
+            connections: Connections::new(0),
+            window: Window::default(),
+            client_names: BTreeSet::new(),
+            generated: VecDeque::new(),
+            limit_hits: LimitHits::default(),
+            resolver_answers: AnswerLog::default(),
+            has_replied: false,
+            counters: DnsCounters::default(),
+        }
+    }
+
+    /// Forgets the queries and connections of the last dnsmasq process. The next one serves `connection_limit`.
+    pub(crate) fn restart(&mut self, connection_limit: usize) {
+        *self = Self {
+            connections: Connections::new(connection_limit),
+            limit_hits: self.limit_hits.clone(),
+            counters: self.counters,
+            ..Self::new()
+        };
+    }
+
+    /// Takes the names of the DHCP clients from the hosts file `hosts`.
+    pub(crate) fn set_client_names(&mut self, hosts: &str, zones: &Zones) {
+        let names = hosts.lines().filter_map(|line| line.split_once(' '));
+        let names = names.map(|(_, name)| name.to_ascii_lowercase());
+        self.client_names = names.filter(|it| zones.is_only_local(it)).collect();
+    }
+
+    /// Inspects a frame from `interface`, and returns whether dnsmasq gets it or the forwarder has answered it.
+    pub fn inbound(
+        &mut self,
+        interface: Giid,
+        frame: &[u8],
+        now: Instant,
+    ) -> Result<bool, DropReason> {
+        let (ip, key) = parse_flow(frame).ok_or(DropReason::Malformed)?;
+        let sender = Sender {
+            interface,
+            mac: ip.src_mac,
+            ip: ip.src,
+        };
+        match (key.protocol == Protocol::UDP, key.dst.port == DNS_PORT) {
+            (true, true) => {
+                let query = Summary::of_request(udp_data(frame, &ip));
+                self.admit_query(&query.ok_or(DropReason::DnsMalformed)?, &ip, sender, now)
+            }
+            (true, false) => {
+                let answer = Summary::read(udp_data(frame, &ip), MessageType::Response);
+                let answer = answer.ok_or(DropReason::DnsMalformed)?;
+                self.resolver_answers.record(ip.src, &answer);
+                Ok(true)
+            }
+            (false, true) => self.admit_segment(&ip, sender, now).map(|()| true),
+            (false, false) => Ok(true),
+        }
+    }
+
+    fn admit_query(
+        &mut self,
+        query: &Summary,
+        ip: &IpPacket,
+        sender: Sender,
+        now: Instant,
+    ) -> Result<bool, DropReason> {
+        self.counters.queries += 1;
+        // dnsmasq would forward these types, and the client would wait for an uplink to learn that no record exists.
+        let name = query.name_of_companion_query();
+        if name.is_some_and(|it| self.client_names.contains(&it)) {
+            let reply = empty_reply(query, ip, ResponseCode::NoError);
+            self.generated.extend(reply.map(GeneratedFrame::ToClient));
+            self.counters.answers += 1;
+            self.counters.local_answers += 1;
+            return Ok(false);
+        }
+        let client = ip.flow_key().ok_or(DropReason::Malformed)?.src;
+        let origin = (sender, client);
+        if let Err(host) = self.queries.admit(query, origin, self.window.next(), now) {
+            self.limit_hits.record(Resource::DnsQueries, host, now);
+            return Err(DropReason::DnsHostLimit);
+        }
+        self.window.record_sent(now);
+        Ok(true)
+    }
+
+    fn admit_segment(
+        &mut self,
+        ip: &IpPacket,
+        sender: Sender,
+        now: Instant,
+    ) -> Result<(), DropReason> {
+        match self
+            .connections
+            .inbound(ip, sender, now, &mut self.generated)
+        {
+            Ok(is_new) => {
+                self.counters.connections += u64::from(is_new);
+                Ok(())
+            }
+            Err(host) => {
+                self.limit_hits.record(Resource::DnsConnections, host, now);
+                let reset = reset_for(ip).map(GeneratedFrame::ToClient);
+                self.generated.extend(reset);
+                Err(DropReason::DnsHostLimit)
+            }
+        }
+    }
+
+    /// Inspects a frame from dnsmasq's namespace, and returns whether the data plane gets it.
+    pub fn outbound(&mut self, frame: &[u8], now: Instant) -> bool {
+        let Some((ip, key)) = parse_flow(frame) else {
+            return true;
+        };
+        match (key.protocol, key.src.port == DNS_PORT) {
+            (Protocol::UDP, true) => {
+                if let Some(answer) = Summary::read(udp_data(frame, &ip), MessageType::Response) {
+                    self.record_answer(&answer, &key, now);
+                }
+                true
+            }
+            (Protocol::UDP, false) => Summary::read(udp_data(frame, &ip), MessageType::Query)
+                .is_none_or(|query| self.may_forward(&query, &ip, now)),
+            (Protocol::TCP, true) => self.connections.outbound(&ip, now, &mut self.generated),
+            _ => true,
+        }
+    }
+
+    fn record_answer(&mut self, answer: &Summary, key: &FlowKey, now: Instant) {
+        self.has_replied = true;
+        self.counters.answers += 1;
+        self.counters.failed_answers += u64::from(answer.is_failure());
+        if let Some((position, is_forwarded)) = self.queries.finish(answer, key.dst) {
+            self.window.record_read(position, now);
+            self.counters.local_answers += u64::from(!is_forwarded && !answer.is_failure());
+        }
+    }
+
+    fn may_forward(&mut self, query: &Summary, ip: &IpPacket, now: Instant) -> bool {
+        match self.queries.forward(query) {
+            Forwarding::Allowed(position) => {
+                self.window.record_read(position, now);
+                self.counters.forwarded_queries += 1;
+                true
+            }
+            Forwarding::Refused(hosts) => {
+                for host in hosts {
+                    self.limit_hits.record(Resource::DnsQueries, host, now);
+                }
+                let reply = empty_reply(query, ip, ResponseCode::Refused);
+                self.generated.extend(reply.map(GeneratedFrame::ToDnsmasq));
+                false
+            }
+        }
+    }
+
+    /// If dnsmasq has enough unread queries, the time until which it should get no further frame.
+    pub fn paused_until(&mut self, now: Instant) -> Option<Instant> {
+        self.window.paused_until(now)
+    }
+
+    /// Takes the next frame that the forwarder has generated.
+    pub fn next_generated(&mut self) -> Option<GeneratedFrame> {
+        self.generated.pop_front()
+    }
+
+    /// Forgets the queries that dnsmasq has given up, and resets idle connections.
+    pub(crate) fn expire(&mut self, now: Instant) {
+        self.queries.expire(now);
+        self.connections.expire(now, &mut self.generated);
+    }
+
+    /// Whether dnsmasq has answered a client since the last call.
+    pub(crate) fn take_has_answered_client(&mut self) -> bool {
+        std::mem::take(&mut self.has_replied)
+    }
+
+    pub(crate) fn counters(&self) -> DnsCounters {
+        DnsCounters {
+            pending_queries: self.queries.len() as u64,
+            open_connections: self.connections.len() as u64,
+            ..self.counters
+        }
+    }
+}
+
+fn parse_flow(frame: &[u8]) -> Option<(IpPacket, FlowKey)> {
+    let Ok(Frame::Ip(ip)) = wire::packet::parse(frame) else {
+        return None;
+    };
+    Some((ip, ip.flow_key()?))
+}
+
+/// The data of the UDP datagram `ip`; empty if `frame` lacks some of it.
+fn udp_data<'a>(frame: &'a [u8], ip: &IpPacket) -> &'a [u8] {
+    let Payload::Udp { payload_len, .. } = ip.payload else {
+        return &[];
+    };
+    let start = ip.layout.l4 + wire::udp::HEADER_LEN;
+    let data = frame.get(start..start + usize::from(payload_len));
+    data.unwrap_or_default()
+}
+
+/// Builds the frame that answers `query`, which arrived in `ip`, with `code` and no records.
+fn empty_reply(query: &Summary, ip: &IpPacket, code: ResponseCode) -> Option<Vec<u8>> {
+    let (data, mut frame) = (query.empty_response(code)?, Vec::new());
+    let parts = FrameParts {
+        dst_mac: ip.src_mac,
+        src_mac: ip.dst_mac,
+        key: ip.flow_key()?.reversed(),
+        tos: 0,
+        ttl: DEFAULT_TTL,
+        tcp_header: NO_TCP_HEADER,
+        data: &data,
+    };
+    rebuild_frame(&mut frame, &parts).map(|()| frame)
+}
+
+const NO_TCP_HEADER: TcpHeaderSource<'static> = TcpHeaderSource::Original {
+    header: &[],
+    data_offset: 0,
+    is_last: true,
+};
+
+/// Builds the reset that ends the connection at the sender of `segment`.
+fn reset_for(segment: &IpPacket) -> Option<Vec<u8>> {
+    let mut frame = Vec::new();
+    tcp_reset(&mut frame, segment).then_some(frame)
+}

@@ -1,0 +1,157 @@
+//! The UDP queries that dnsmasq has not answered yet, and each host's share of them.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::hash::{BuildHasher as _, RandomState};
+use std::time::Duration;
+
+use types::{Endpoint, FairShares, Host, Instant, Sender};
+
+use crate::dns_message::Summary;
+
+/// The number of queries that may wait for another server. One address gets a third of them.
+pub(crate) const MAX_PENDING_QUERIES: usize = 1_536;
+/// The number of queries in progress that may use only the cache. They never fill the flow control window, so a host
+/// that floods does not delay the others.
+const MAX_CACHE_ONLY_QUERIES: usize = 96;
+/// dnsmasq retries a query for 10 s, and then no longer counts it.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(11);
+/// The timeout of a query that may use only the cache, which dnsmasq answers at once or never.
+const CACHE_ONLY_TIMEOUT: Duration = Duration::from_secs(2);
+
+struct PendingQuery {
+    sender: Sender,
+    client: Endpoint,
+    id: u16,
+    /// The query's position in the flow control window.
+    position: u64,
+    /// The host whose share was used up when the query arrived. Such a query may use only the cache.
+    over_limit: Option<Host>,
+    is_forwarded: bool,
+    expires_at: Instant,
+}
+
+/// The decision on a query that dnsmasq sends to another server.
+pub(super) enum Forwarding {
+    /// The query leaves. dnsmasq has read the queries up to this position.
+    Allowed(u64),
+    /// Only hosts without a share wait for the answer. The list has those that were not reported before.
+    Refused(Vec<Host>),
+}
+
+pub(super) struct PendingQueries {
+    /// The queries in the order of their arrival, by the keyed hash of their question.
+    by_question: HashMap<u64, Vec<PendingQuery>>,
+    hasher: RandomState,
+    shares: Shares,
+}
+
+struct Shares {
+    ordinary: FairShares,
+    cache_only: FairShares,
+}
+
+impl Shares {
+    fn release(&mut self, query: &PendingQuery) {
+        match query.over_limit {
+            None => self.ordinary.release(query.sender),
+            Some(_) => self.cache_only.release(query.sender),
+        }
+    }
+}
+
+impl PendingQueries {
+    pub(super) fn new() -> Self {
+        Self {
+            by_question: HashMap::new(),
+            hasher: RandomState::new(),
+            shares: Shares {
+                ordinary: FairShares::new(MAX_PENDING_QUERIES),
+                cache_only: FairShares::new(MAX_CACHE_ONLY_QUERIES),
+            },
+        }
+    }
+
+    pub(super) const fn len(&self) -> usize {
+        self.shares.ordinary.used() + self.shares.cache_only.used()
+    }
+
+    /// Adds a client's query. Fails with the host that is over its limit, if the cache cannot help that host.
+    pub(super) fn admit(
+        &mut self,
+        query: &Summary,
+        (sender, client): (Sender, Endpoint),
+        position: u64,
+        now: Instant,
+    ) -> Result<(), Host> {
+        let question = self.hasher.hash_one(&query.question);
+        let over_limit = self.shares.ordinary.acquire(sender).err();
+        if let Some(host) = over_limit {
+            // dnsmasq would add the query to those that wait, without forwarding it.
+            let mut same = self.by_question.get(&question).into_iter().flatten();
+            let would_wait = same.any(|it| it.over_limit.is_none());
+            if would_wait || self.shares.cache_only.acquire(sender).is_err() {
+                return Err(host);
+            }
+        }
+        let pending = PendingQuery {
+            sender,
+            client,
+            id: query.metadata.id,
+            position,
+            over_limit,
+            is_forwarded: false,
+            expires_at: now + over_limit.map_or(QUERY_TIMEOUT, |_| CACHE_ONLY_TIMEOUT),
+        };
+        self.by_question.entry(question).or_default().push(pending);
+        Ok(())
+    }
+
+    /// Decides whether dnsmasq may send `query` to another server.
+    pub(super) fn forward(&mut self, query: &Summary) -> Forwarding {
+        let question = self.hasher.hash_one(&query.question);
+        // No client waits for a probe.
+        let Some(waiting) = self.by_question.get_mut(&question) else {
+            return Forwarding::Allowed(0);
+        };
+        let mut hosts = Vec::new();
+        for pending in waiting.iter_mut().filter(|it| !it.is_forwarded) {
+            pending.is_forwarded = true;
+            hosts.extend(pending.over_limit);
+        }
+        if waiting.iter().all(|it| it.over_limit.is_some()) {
+            return Forwarding::Refused(hosts);
+        }
+        Forwarding::Allowed(waiting.first().map_or(0, |it| it.position))
+    }
+
+    /// Removes the query of `client` that `answer` belongs to. Returns its position, and whether it was forwarded.
+    pub(super) fn finish(&mut self, answer: &Summary, client: Endpoint) -> Option<(u64, bool)> {
+        let question = self.hasher.hash_one(&answer.question);
+        let Entry::Occupied(mut entry) = self.by_question.entry(question) else {
+            return None;
+        };
+        let is_answered = |it: &PendingQuery| (it.client, it.id) == (client, answer.metadata.id);
+        let first = entry.get().iter().find(|it| is_answered(it))?;
+        let (position, is_forwarded) = (first.position, first.is_forwarded);
+        // A forwarded query and its retransmissions get one answer. The cache answers each of them.
+        let is_done =
+            |it: &mut PendingQuery| is_answered(it) && (is_forwarded || it.position == position);
+        for done in entry.get_mut().extract_if(.., is_done) {
+            self.shares.release(&done);
+        }
+        if entry.get().is_empty() {
+            entry.remove();
+        }
+        Some((position, is_forwarded))
+    }
+
+    pub(super) fn expire(&mut self, now: Instant) {
+        self.by_question.retain(|_, waiting| {
+            for expired in waiting.extract_if(.., |it| now >= it.expires_at) {
+                self.shares.release(&expired);
+            }
+            !waiting.is_empty()
+        });
+    }
+}

@@ -1,0 +1,302 @@
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::time::Duration;
+
+use hickory_proto::op::Message;
+use hickory_proto::rr::RecordType;
+use rand::{RngExt as _, SeedableRng as _};
+use types::{Host, MacAddr};
+use wire::tcp::TcpFlags;
+
+use super::window::WINDOW_SIZE;
+use super::*;
+use crate::dns_message::{build_query, question};
+use crate::zones::tests::plan_with;
+
+type End = (MacAddr, SocketAddrV4);
+
+const NOW: Instant = Instant::START;
+const LAN: Giid = Giid(1);
+const GATEWAY: End = end(1, DNS_PORT);
+const RESOLVER: End = end(253, DNS_PORT);
+const QUERY_SOURCE: End = end(254, 40_000);
+const CONNECTION_LIMIT: u16 = 150;
+
+const fn end(host: u8, port: u16) -> End {
+    let address = SocketAddrV4::new(Ipv4Addr::new(192, 0, 2, host), port);
+    (MacAddr([2, 0, 0, 0, 0, host]), address)
+}
+
+fn new_traffic() -> DnsTrafficFilter {
+    let mut traffic = DnsTrafficFilter::new();
+    traffic.restart(CONNECTION_LIMIT.into());
+    traffic
+}
+
+fn datagram(from: End, to: End, data: &[u8]) -> Vec<u8> {
+    let mut frame = Vec::new();
+    wire::build::udp_v4(&mut frame, from, to, data).unwrap();
+    frame
+}
+
+fn segment(from: End, to: End, flags: TcpFlags, data: &[u8]) -> Vec<u8> {
+    let (_, key) = parse_flow(&datagram(from, to, &[])).unwrap();
+    let mut header = [0; 20];
+    (header[12], header[13]) = (5 << 4, flags.0);
+    let parts = FrameParts {
+        dst_mac: to.0,
+        src_mac: from.0,
+        key: FlowKey {
+            protocol: Protocol::TCP,
+            ..key
+        },
+        tos: 0,
+        ttl: DEFAULT_TTL,
+        tcp_header: TcpHeaderSource::Original {
+            header: &header,
+            data_offset: 0,
+            is_last: true,
+        },
+        data,
+    };
+    let mut frame = Vec::new();
+    rebuild_frame(&mut frame, &parts).unwrap();
+    frame
+}
+
+fn query_for(name: &str) -> Vec<u8> {
+    build_query(question(name, RecordType::A))
+}
+
+fn ask(traffic: &mut DnsTrafficFilter, host: u8, query: &[u8]) -> Result<bool, DropReason> {
+    traffic.inbound(LAN, &datagram(end(host, 5_000), GATEWAY, query), NOW)
+}
+
+/// Lets dnsmasq forward `query`, and returns whether it leaves.
+fn forward(traffic: &mut DnsTrafficFilter, query: &[u8]) -> bool {
+    traffic.outbound(&datagram(QUERY_SOURCE, RESOLVER, query), NOW)
+}
+
+fn answer(traffic: &mut DnsTrafficFilter, host: u8, query: &[u8]) {
+    let response = Message::from_vec(query).unwrap().into_response();
+    let frame = datagram(GATEWAY, end(host, 5_000), &response.to_vec().unwrap());
+    assert!(traffic.outbound(&frame, NOW));
+}
+
+fn message_in(frame: &[u8]) -> Message {
+    Message::from_vec(udp_data(frame, &parse_flow(frame).unwrap().0)).unwrap()
+}
+
+/// Asks for new names that get no answer, until one is not forwarded. Returns how many were.
+fn use_up_share(traffic: &mut DnsTrafficFilter, host: u8) -> usize {
+    let is_forwarded = |number: &usize| {
+        let query = query_for(&format!("n{number}.h{host}.example"));
+        ask(traffic, host, &query) == Ok(true) && forward(traffic, &query)
+    };
+    (0..MAX_PENDING_QUERIES).take_while(is_forwarded).count()
+}
+
+#[test]
+fn host_over_its_share_is_refused_and_named_but_keeps_the_cache() {
+    let mut traffic = new_traffic();
+    assert_eq!(use_up_share(&mut traffic, 10), 512);
+    let Some(GeneratedFrame::ToDnsmasq(refusal)) = traffic.next_generated() else {
+        panic!("dnsmasq still waits");
+    };
+    assert_eq!(message_in(&refusal).response_code, ResponseCode::Refused);
+    let hits = traffic.limit_hits.recent(NOW);
+    let hosts: Vec<_> = hits.iter().map(|it| it.host).collect();
+    assert_eq!(hosts, [Host::Ip([192, 0, 2, 10].into())]);
+
+    let cached = query_for("cached.example");
+    assert_eq!(ask(&mut traffic, 10, &cached), Ok(true));
+    answer(&mut traffic, 10, &cached);
+    assert_eq!(traffic.counters().local_answers, 1);
+    assert_eq!(traffic.limit_hits.total(Resource::DnsQueries), 1);
+
+    let other = query_for("other.example");
+    assert!(ask(&mut traffic, 11, &other) == Ok(true) && forward(&mut traffic, &other));
+    traffic.expire(NOW + Duration::from_secs(12));
+    assert_eq!(traffic.counters().pending_queries, 0);
+    assert_eq!(use_up_share(&mut traffic, 10), 512);
+}
+
+#[test]
+fn repeated_question_counts_against_the_share() {
+    let (mut traffic, query) = (new_traffic(), query_for("dead.example"));
+    let results: Vec<_> = (0..600).map(|_| ask(&mut traffic, 10, &query)).collect();
+    assert_eq!(results[511..513], [Ok(true), Err(DropReason::DnsHostLimit)]);
+    assert!(forward(&mut traffic, &query));
+    answer(&mut traffic, 10, &query);
+    assert_eq!(traffic.counters().pending_queries, 0);
+}
+
+#[test]
+fn forged_sources_on_one_interface_leave_room_for_another() {
+    let mut traffic = new_traffic();
+    let forwarded: usize = (10..200).map(|it| use_up_share(&mut traffic, it)).sum();
+    assert!(forwarded < MAX_PENDING_QUERIES);
+    let query = query_for("staff.example");
+    let frame = datagram(end(200, 5_000), GATEWAY, &query);
+    assert!(traffic.inbound(Giid(2), &frame, NOW) == Ok(true) && forward(&mut traffic, &query));
+}
+
+#[test]
+fn busy_host_whose_queries_are_answered_meets_no_limit() {
+    let mut traffic = new_traffic();
+    for round in 0..10 {
+        let name = |number| query_for(&format!("n{number}.r{round}.example"));
+        let queries: Vec<_> = (0..500).map(name).collect();
+        for query in &queries {
+            assert!(ask(&mut traffic, 10, query) == Ok(true) && forward(&mut traffic, query));
+            assert_eq!(traffic.paused_until(NOW), None);
+        }
+        for query in &queries {
+            answer(&mut traffic, 10, query);
+        }
+    }
+    let counters = traffic.counters();
+    assert_eq!((counters.answers, counters.local_answers), (5_000, 0));
+    assert_eq!(traffic.limit_hits.total(Resource::DnsQueries), 0);
+}
+
+#[test]
+fn unread_queries_pause_the_input_until_an_answer_or_a_timeout() {
+    let (mut traffic, query) = (new_traffic(), query_for("cached.example"));
+    for _ in 0..WINDOW_SIZE {
+        assert_eq!(traffic.paused_until(NOW), None);
+        ask(&mut traffic, 10, &query).unwrap();
+    }
+    assert!(traffic.paused_until(NOW).is_some());
+    answer(&mut traffic, 10, &query);
+    assert_eq!(traffic.paused_until(NOW), None);
+    ask(&mut traffic, 10, &query).unwrap();
+    let resume_at = traffic.paused_until(NOW).unwrap();
+    let mut admitted = 0;
+    while traffic.paused_until(resume_at).is_none() {
+        let frame = datagram(end(10, 5_000), GATEWAY, &query);
+        traffic.inbound(LAN, &frame, resume_at).unwrap();
+        admitted += 1;
+    }
+    assert_eq!(admitted, 16, "a stall must not overflow dnsmasq's socket");
+}
+
+#[test]
+fn flood_beyond_the_share_does_not_pause_other_hosts() {
+    let mut traffic = new_traffic();
+    use_up_share(&mut traffic, 10);
+    let flood = (0..1_000).map(|it| query_for(&format!("more{it}.example")));
+    let admitted = flood.filter(|it| ask(&mut traffic, 10, it).is_ok());
+    assert_eq!(admitted.count(), 31);
+    assert_eq!(traffic.paused_until(NOW), None);
+}
+
+#[test]
+fn other_address_types_of_a_dhcp_client_get_an_empty_answer() {
+    let mut traffic = new_traffic();
+    let hosts = "192.0.2.100 desk.office.example\n192.0.2.101 pc.corp.example\n";
+    let plan = plan_with("domain corp.example server 192.0.2.53");
+    traffic.set_client_names(hosts, &plan.zones);
+    for (name, record_type) in [
+        ("desk.office.example", RecordType::A),
+        ("desk.office.example", RecordType::SOA),
+        ("x.desk.office.example", RecordType::AAAA),
+        ("www.office.example", RecordType::AAAA),
+        ("pc.corp.example", RecordType::AAAA),
+    ] {
+        let query = build_query(question(name, record_type));
+        assert_eq!(ask(&mut traffic, 10, &query), Ok(true), "{name}");
+    }
+    let query = build_query(question("Desk.office.example", RecordType::AAAA));
+    assert_eq!(ask(&mut traffic, 10, &query), Ok(false));
+    let Some(GeneratedFrame::ToClient(frame)) = traffic.next_generated() else {
+        panic!("no answer");
+    };
+    let (response, query) = (message_in(&frame), Message::from_vec(&query).unwrap());
+    assert_eq!((response.id, &response.queries), (query.id, &query.queries));
+    assert!(response.response_code == ResponseCode::NoError && response.answers.is_empty());
+}
+
+#[test]
+fn truncated_and_misdirected_messages_are_malformed() {
+    let (mut traffic, query) = (new_traffic(), query_for("www.example"));
+    let response = Message::from_vec(&query).unwrap().into_response();
+    let response = response.to_vec().unwrap();
+    let malformed = Err(DropReason::DnsMalformed);
+    for length in 0..query.len() {
+        assert_eq!(ask(&mut traffic, 10, &query[..length]), malformed);
+        let frame = datagram(RESOLVER, QUERY_SOURCE, &response[..length]);
+        assert_eq!(traffic.inbound(LAN, &frame, NOW), malformed);
+    }
+    assert_eq!(ask(&mut traffic, 10, &response), malformed);
+    assert_eq!(ask(&mut traffic, 10, &[0; 12]), malformed);
+    assert_eq!(traffic.counters(), DnsCounters::default());
+}
+
+#[test]
+fn damaged_queries_are_either_pending_or_dropped() {
+    let mut rng = rand::rngs::StdRng::seed_from_u64(1);
+    let (mut traffic, mut admitted, mut dropped) = (new_traffic(), 0, 0);
+    for _ in 0..500 {
+        let mut query = query_for("www.office.example");
+        for _ in 0..2 {
+            let at = rng.random_range(0..query.len());
+            query[at] = rng.random();
+        }
+        match ask(&mut traffic, 10, &query) {
+            Ok(_) => admitted += 1,
+            Err(reason) => dropped += u32::from(reason == DropReason::DnsMalformed),
+        }
+    }
+    assert!(admitted > 0 && dropped > 0 && admitted + dropped == 500);
+    assert_eq!(traffic.counters().pending_queries, u64::from(admitted));
+}
+
+/// Opens a connection from `client`, and returns whether it is accepted.
+fn connect(traffic: &mut DnsTrafficFilter, client: End) -> bool {
+    let syn = segment(client, GATEWAY, TcpFlags::SYN, &[]);
+    let accept = segment(GATEWAY, client, TcpFlags::SYN.with(TcpFlags::ACK), &[]);
+    traffic.inbound(LAN, &syn, NOW).is_ok() && traffic.outbound(&accept, NOW)
+}
+
+#[test]
+fn host_over_its_connection_share_is_reset_until_a_connection_ends() {
+    let mut traffic = new_traffic();
+    let ports = 1_000..1_000 + CONNECTION_LIMIT;
+    let accepted = ports.take_while(|it| connect(&mut traffic, end(10, *it)));
+    assert_eq!(accepted.count(), 50);
+    let reset = traffic.next_generated();
+    assert!(matches!(reset, Some(GeneratedFrame::ToClient(_))));
+    assert_eq!(traffic.limit_hits.total(Resource::DnsConnections), 1);
+    assert!(connect(&mut traffic, end(11, 1_000)));
+    let close = TcpFlags::FIN.with(TcpFlags::ACK);
+    traffic.outbound(&segment(GATEWAY, end(10, 1_000), close, &[]), NOW);
+    assert!(connect(&mut traffic, end(10, 2_000)));
+}
+
+#[test]
+fn connection_keeps_its_share_while_dnsmasq_may_work_for_it() {
+    let mut traffic = new_traffic();
+    let [idle, aborted, waiting] = [1_000, 1_001, 1_002].map(|port| end(10, port));
+    for client in [idle, aborted, waiting] {
+        assert!(connect(&mut traffic, client));
+    }
+    for (client, flags, data) in [
+        (waiting, TcpFlags::ACK, &b"query"[..]),
+        (waiting, TcpFlags::RST, &[]),
+        (aborted, TcpFlags::RST, &[]),
+    ] {
+        let frame = segment(client, GATEWAY, flags, data);
+        assert_eq!(traffic.inbound(LAN, &frame, NOW), Ok(true));
+    }
+    assert!(!connect(&mut traffic, waiting));
+    assert_eq!(traffic.counters().open_connections, 2);
+    traffic.generated.clear();
+    traffic.expire(NOW + Duration::from_secs(31));
+    assert!(matches!(
+        traffic.generated.make_contiguous(),
+        [GeneratedFrame::ToDnsmasq(_), GeneratedFrame::ToClient(_)]
+    ));
+    assert_eq!(traffic.counters().open_connections, 1);
+    traffic.expire(NOW + Duration::from_secs(151));
+    assert_eq!(traffic.counters().open_connections, 0);
+}

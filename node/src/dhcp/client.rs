@@ -1,0 +1,83 @@
+//! Gives the DHCP clients the cluster's identity, the state of their uplinks and the replies to their ARP probes.
+
+use std::net::Ipv4Addr;
+
+use ::dhcp::{ClientNetwork, UplinkHealth};
+use nix::net::if_::if_nametoindex;
+use raft_state::ControlState;
+use runtime::watch;
+use types::{ClusterVersion, Giid};
+use wire::arp::HostAddresses;
+
+use super::arp::ArpSocket;
+use super::network::DhcpDataPlane;
+
+/// Returns the state of an uplink, given its interface and the gateway of its lease.
+type HealthLookup = Box<dyn Fn(Giid, Option<Ipv4Addr>) -> UplinkHealth + Send + Sync>;
+
+/// The DHCP clients' inputs from other subsystems.
+pub(crate) struct ClientInputs {
+    cluster_name: String,
+    control: watch::Receiver<ControlState>,
+    health: HealthLookup,
+    /// The socket for ARP replies, which is open only while a client probes an address.
+    arp_socket: Option<ArpSocket>,
+}
+
+impl ClientInputs {
+    pub(crate) fn new(
+        cluster_name: String,
+        control: watch::Receiver<ControlState>,
+        health: HealthLookup,
+    ) -> Self {
+        Self {
+            cluster_name,
+            control,
+            health,
+            arp_socket: None,
+        }
+    }
+}
+
+impl ClientNetwork for DhcpDataPlane {
+    fn cluster_name(&self) -> &str {
+        &self.clients.cluster_name
+    }
+
+    fn allows_cluster_identifier(&self) -> bool {
+        self.clients.control.get().cluster_version() >= ClusterVersion::V17
+    }
+
+    fn uplink_health(&self, interface: Giid, gateway: Option<Ipv4Addr>) -> UplinkHealth {
+        (self.clients.health)(interface, gateway)
+    }
+
+    fn listen_for_arp(&mut self, is_needed: bool) {
+        let socket = &mut self.clients.arp_socket;
+        if !is_needed {
+            // Closing a packet socket waits for the kernel's readers, which takes tens of milliseconds.
+            if let Some(socket) = socket.take() {
+                tokio::task::spawn_blocking(move || drop(socket));
+            }
+        } else if socket.is_none() {
+            match ArpSocket::open() {
+                Ok(opened) => *socket = Some(opened),
+                Err(error) => tracing::warn!(%error, "cannot probe the leased address"),
+            }
+        }
+    }
+
+    fn arp_replies(&self) -> Vec<(Giid, HostAddresses)> {
+        let Some(socket) = &self.clients.arp_socket else {
+            return Vec::new();
+        };
+        let received: Vec<_> = socket.read_replies().collect();
+        let mut replies = Vec::new();
+        for interface in &self.handle.punt().topology().plan.interfaces {
+            let index = if_nametoindex(interface.device.as_str());
+            let on_device = received.iter().filter(|(it, _)| index == Ok(*it));
+            replies.extend(on_device.map(|(_, sender)| (interface.giid, *sender)));
+        }
+        replies
+    }
+}

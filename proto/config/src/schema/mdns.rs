@@ -1,0 +1,14 @@
+//! Schema of the mDNS relay.
+
+use types::ClusterVersion;
+
+use super::{Kind, Leaf};
+
+/// The relay groups of a network-interface.
+pub static MDNS_RELAY: Leaf = Leaf::affecting_sessions(
+    "mdns-relay",
+    Kind::Name,
+    "A name of your choice; mDNS is relayed between the interfaces that have the same one.",
+)
+.since(ClusterVersion::V17)
+.list();

@@ -1,0 +1,124 @@
+//! Validates the actions of NAT rules. `firewall.rs` checks their conditions.
+
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+
+use super::nat::{AddressPurpose, TakenAddresses, is_unicast, taken_addresses};
+use super::references::describe_entry;
+use super::view::{Interface, Router};
+use crate::candidate::Block;
+use crate::findings::Findings;
+use crate::schema::firewall::{
+    DESTINATION_PORT, EGRESS_INTERFACE, INGRESS_INTERFACE, RULE_ENABLED, SOURCE, TENANT,
+};
+use crate::schema::interface::SOURCE_NAT;
+use crate::schema::nat::{
+    ADDRESS_POOL, EGRESS_POOL, MAX_NAT_RULES, NAT_ACTION, NAT_POOL, NAT_RULE, POOL_PREFIX,
+    POOL_TYPE, PORT_MODE, TO_ADDRESS, TO_PORT,
+};
+use crate::valid::{NatAction, PoolType};
+
+pub(super) fn check_nat_rules(router: &Router<'_>, findings: &mut Findings) {
+    let rules = || router.block.blocks(&NAT_RULE);
+    if let Some(rule) = rules()
+        .filter(|it| it.is_true(&RULE_ENABLED))
+        .nth(MAX_NAT_RULES)
+    {
+        let reason = format!("there are more than {MAX_NAT_RULES} NAT rules");
+        let next_step = "combine rules with an address-set or a port-set";
+        return findings.error(rule.block_problem(reason, next_step));
+    }
+    let taken = taken_addresses(router);
+    for rule in rules() {
+        let Some(action) = rule.get_if_valid(&NAT_ACTION) else {
+            continue;
+        };
+        check_action_settings(rule, action, findings);
+        if let Some(address) = rule.get_if_valid(&TO_ADDRESS)
+            && let Some((reason, next_step)) = address_fault(router, &taken, rule, address)
+        {
+            findings.error(rule.leaf_problem(&TO_ADDRESS, reason, next_step));
+        }
+    }
+}
+
+/// The interfaces that `rule` names as its egress, without the negated ones.
+fn egress_names(rule: &Block) -> impl Iterator<Item = &str> {
+    rule.value_texts(&EGRESS_INTERFACE)
+        .filter(|it| !it.starts_with('!'))
+}
+
+/// Checks that `rule` has the settings that `action` needs, and none of another action.
+fn check_action_settings(rule: &Block, action: NatAction, findings: &mut Findings) {
+    for (leaf, needed, word) in [
+        (&TO_ADDRESS, NatAction::SourceNat, "source-nat"),
+        (&PORT_MODE, NatAction::SourceNat, "source-nat"),
+        (&TO_PORT, NatAction::Redirect, "redirect"),
+    ] {
+        if rule.has(leaf) && action != needed {
+            let reason = format!("it applies only to action {word}");
+            findings.error(rule.leaf_problem(leaf, reason, "remove it, or change the action"));
+        }
+    }
+    if action == NatAction::SourceNat && egress_names(rule).next().is_none() {
+        let reason = "source-nat must name the interfaces on which it translates";
+        findings.error(rule.block_problem(reason, "add egress-interface"));
+    }
+    if action == NatAction::Redirect && !rule.has(&DESTINATION_PORT) {
+        let reason = "redirect must name the ports that it takes";
+        findings.error(rule.block_problem(reason, "add destination-port"));
+    }
+    let names_senders = [&TENANT, &INGRESS_INTERFACE, &SOURCE]
+        .iter()
+        .any(|it| rule.has(it));
+    if action == NatAction::Redirect && !names_senders {
+        let reason = "it also redirects flows that arrive on an uplink for an inner server";
+        findings.warning(rule.block_problem(reason, "add tenant, ingress-interface or source"));
+    }
+    if action == NatAction::Redirect && rule.has(&EGRESS_INTERFACE) {
+        let reason = "a redirect applies before the flow is routed";
+        let next_step = "name the ingress-interface or the destination instead";
+        findings.error(rule.leaf_problem(&EGRESS_INTERFACE, reason, next_step));
+    }
+}
+
+/// Why the source `address` of `rule` cannot receive replies on its egress interfaces, and the next step.
+fn address_fault(
+    router: &Router<'_>,
+    taken: &TakenAddresses<'_>,
+    rule: &Block,
+    address: IpAddr,
+) -> Option<(String, &'static str)> {
+    if !is_unicast(address.into()) {
+        let reason = "it is not routable unicast".to_owned();
+        return Some((reason, "type an address that a host can have"));
+    }
+    let is_named = |it: &&Interface<'_>| egress_names(rule).any(|name| name == it.name);
+    let mut egresses = router.interfaces().filter(is_named);
+    match taken.get(&address) {
+        Some((AddressPurpose::Interface, _)) => {
+            let other = egresses.find(|it| !it.has_own_address(address))?;
+            let reason = format!("it is the router's address, but not on {}", other.name);
+            Some((reason, "use one rule for each egress-interface"))
+        }
+        Some((purpose, block)) => {
+            let reason = format!("it is {}: see {}", purpose.as_str(), describe_entry(block));
+            Some((reason, "use another address"))
+        }
+        None => {
+            let pools = router.block.blocks(&NAT_POOL);
+            let entry = pools.flat_map(|it| it.blocks(&ADDRESS_POOL)).find(|it| {
+                it.get_if_valid(&POOL_TYPE) == Some(PoolType::Dynamic)
+                    && it
+                        .get_if_valid::<IpNet>(&POOL_PREFIX)
+                        .is_some_and(|net| net.contains(&address))
+            })?;
+            let other = egresses
+                .find(|it| !it.block.is_true(&SOURCE_NAT) && !it.block.has(&EGRESS_POOL))?;
+            let (entry, name) = (describe_entry(entry), other.name);
+            let reason = format!("it is in the dynamic {entry}, and {name} has no source NAT");
+            Some((reason, "use another address, or enable source-nat there"))
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Rules for the DHCP client's settings, and the effect of a lease's routes and MTU.
+
+use std::collections::BTreeMap;
+
+use config::Valid;
+use config::valid::{ForwardingMethod, LeasedAddress, Router, StaticTarget};
+use types::Giid;
+
+use super::support::TestConfig;
+
+const WAN: Giid = Giid(2);
+
+/// The baseline site with a DHCP uplink that has the `dhcp-client` settings in `lines`.
+fn client_site(lines: &[&str]) -> TestConfig {
+    let mut site = TestConfig::baseline().replacing(
+        "R service-route internet use-learned-routes",
+        "R service-route internet next-hop a wan interface wan",
+    );
+    for node in ["A", "B"] {
+        let wan = format!("{node} device-interface wan network-interface wan");
+        site = site.replacing(&format!("{wan} address"), &format!("{wan} dhcp v4"));
+        for line in lines {
+            site = site.with(&format!("{wan} dhcp-client {line}"));
+        }
+    }
+    site
+}
+
+fn with_lease(valid: &Valid, mtu: u16, prefixes: &[&str]) -> Router {
+    let routes = prefixes.iter().map(|it| (it.parse().unwrap(), None));
+    let lease = LeasedAddress {
+        address: "203.0.113.50/32".parse().unwrap(),
+        gateway: Some([198, 51, 100, 1].into()),
+        routes: routes.collect(),
+        mtu: Some(mtu),
+        ..LeasedAddress::default()
+    };
+    let leased = valid.with_leases("pair", &BTreeMap::from([(WAN, lease)]));
+    leased.routers().first().unwrap().clone()
+}
+
+fn wan_mtu(router: &Router) -> u16 {
+    router
+        .all_interfaces()
+        .find(|it| it.giid == WAN)
+        .unwrap()
+        .mtu
+}
+
+fn on_link_routes(router: &Router) -> Vec<String> {
+    let statics = router.static_routes.iter();
+    let on_link = statics.filter(|it| matches!(it.target, StaticTarget::OnLink(_)));
+    on_link.map(|it| it.prefix.to_string()).collect()
+}
+
+fn assert_refused(site: &TestConfig, reason: &str) {
+    let problems = site.validate().unwrap_err();
+    let mut errors = problems.iter().filter(|it| it.is_error());
+    assert!(errors.all(|it| it.reason.contains(reason)), "{problems:?}");
+}
+
+#[test]
+fn unusable_client_settings_are_rejected() {
+    let long = format!("custom 224 value {}", "x".repeat(200));
+    let too_many: Vec<_> = (224..228)
+        .map(|code| long.replace("224", &code.to_string()))
+        .collect();
+    let too_many: Vec<_> = too_many.iter().map(String::as_str).collect();
+    for (lines, reason) in [
+        (&["client-identifier x"][..], "2 to 255 bytes"),
+        (&["custom 60 value x"], "sets this option"),
+        (
+            &["custom 90 value x", "custom 90 encoded-type binary"],
+            "not of type",
+        ),
+        (&too_many, "more than 800 bytes"),
+    ] {
+        assert_refused(&client_site(lines), reason);
+    }
+    let mut site = TestConfig::baseline();
+    for node in ["A", "B"] {
+        site = site.with(&format!(
+            "{node} device-interface wan network-interface wan dhcp-client vendor-class x"
+        ));
+    }
+    assert_refused(&site, "no DHCP client");
+}
+
+#[test]
+fn leased_mtu_only_lowers_that_of_the_interface() {
+    let valid = client_site(&[]).assert_valid();
+    let mtus = [576, 1_400, 9_000].map(|mtu| wan_mtu(&with_lease(&valid, mtu, &[])));
+    assert_eq!(mtus, [1_500, 1_400, 1_500]);
+    let ignoring = client_site(&["use-mtu false"]).assert_valid();
+    assert_eq!(wan_mtu(&with_lease(&ignoring, 1_400, &[])), 1_500);
+}
+
+#[test]
+fn leased_routes_never_take_traffic_from_internal_networks() {
+    let inner = "R routing default-instance static-route 198.19.0.0/16 1 next-hop 192.0.2.9";
+    let valid = client_site(&[]).with(inner).assert_valid();
+    let prefixes = ["192.0.2.128/25", "198.18.7.0/24", "198.19.7.0/24"];
+    let router = with_lease(&valid, 1_500, &prefixes);
+    assert_eq!(on_link_routes(&router), ["198.18.7.0/24"]);
+    let ForwardingMethod::NextHops(hops) = &router.service_routes[0].delivery else {
+        panic!("no next hops");
+    };
+    assert_eq!(hops[0].leased_routes.len(), 1);
+    assert_eq!(hops[0].gateway_v4, Some([198, 51, 100, 1].into()));
+
+    let closed = "R routing default-instance static-route 0.0.0.0/0 1 blackhole true";
+    let closed = client_site(&[]).with(closed).assert_valid();
+    assert!(on_link_routes(&with_lease(&closed, 1_500, &prefixes)).is_empty());
+
+    let ignoring = client_site(&["use-routes false"]).assert_valid();
+    assert!(on_link_routes(&with_lease(&ignoring, 1_500, &prefixes)).is_empty());
+}

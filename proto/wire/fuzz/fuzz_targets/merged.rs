@@ -1,0 +1,5 @@
+//! Fuzzes the splitting of merged frames.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| wire_fuzz::merged::run(data));
