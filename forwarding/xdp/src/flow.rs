@@ -22,7 +22,7 @@ pub struct Flow {
     pub egress_key: FlowKey,
     /// The flow's slot in the next-hop map.
     pub next_hop: NextHopSlot,
-    /// The configuration generation in which the flow is valid; see [`crate::Control::set_generation`].
+    /// The configuration generation in which the flow is valid; see [`crate::SharedControlBlock::set_generation`].
     pub generation: u16,
     /// The redundancy groups whose epoch fences apply to the flow.
     pub redundancy_groups: FlowGroups,

@@ -142,7 +142,7 @@ impl ControlGroupHandle {
     }
 
     /// Subscribes to the member list, which comes from `node.toml` until a list is committed. It is updated before the
-    /// same change appears in [`Control::watch`].
+    /// same change appears in [`ControlGroupHandle::watch`].
     pub fn watch_members(&self) -> watch::Receiver<RosterView> {
         self.local.member_list.watch()
     }
@@ -195,7 +195,7 @@ impl ControlGroupHandle {
         self.committed_state.get()
     }
 
-    /// Whether [`Control::state`] is the committed state of the current cluster generation, rather than older state
+    /// Whether [`ControlGroupHandle::state`] is the committed state of the current cluster generation, rather than older state
     /// that this member uses until it has rejoined. Call this before reading the state.
     pub fn has_caught_up(&self) -> bool {
         let running = self.slot.running_instance();
@@ -297,7 +297,7 @@ impl StateGroup {
         Some((message.content, at))
     }
 
-    /// Subscribes to status changes of either Raft group; the same channel as [`Control::status_changes`].
+    /// Subscribes to status changes of either Raft group; the same channel as [`ControlGroupHandle::status_changes`].
     pub fn status_changes(&self) -> watch::Receiver<()> {
         self.local.status_changes.subscribe()
     }
