@@ -79,7 +79,7 @@ fn run_child_and_kill(store_path: &Path, lines: u64) -> u64 {
     let me = std::env::current_exe().unwrap();
     let mut process = Command::new(me)
         .args(["--exact", "--nocapture", "--test-threads=1"])
-        .arg("store::tests::kill::a_process_writes_until_it_is_killed")
+        .arg("store::tests::kill::child_process_writes_to_the_store_until_killed")
         .env(STORE_PATH_ENV, store_path)
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
